@@ -9,7 +9,7 @@
 -behaviour(gen_server).
 
 -export([start_link/0, run/1, holder/1, register/2, unregister/1]).
--export([relay/1, address/1, start_relay/2, set_status/2]).
+-export([relay/1, relays/0, address/1, start_relay/2, set_status/2]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 
 -compile({no_auto_import, [register/2, unregister/1]}).
@@ -44,6 +44,12 @@ relay(Address) ->
         [] -> none
     end.
 
+-spec relays() -> [{pid(), Address :: term()}].
+relays() ->
+    try ets:select(?MODULE, [{{{address, '$1'}, '$2'}, [], [{{'$1', '$2'}}]}])
+    catch error:badarg -> []
+    end.
+
 %% @doc Returns what a relay of this node stands for.
 -spec address(term()) -> {ok, Address :: term()} | error.
 address(Pid) ->
@@ -54,7 +60,8 @@ address(Pid) ->
 
 %% @doc Starts a relay, unless it runs. It must not descend from its first caller, which may belong
 %% to a sandbox. `no_member': Quorate doesn't run on this node.
--spec start_relay(Address :: term(), {module(), atom(), [term()]}) -> ok | {error, no_member}.
+-spec start_relay(Address :: term(), {module(), atom(), [term()]}) ->
+          ok | {error, no_member | system_limit}.
 start_relay(Address, Start) ->
     try gen_server:call(?MODULE, {start, {relay, Address}, Start}, infinity)
     catch exit:_ -> {error, no_member}
@@ -75,7 +82,8 @@ init([]) ->
     ?MODULE = ets:new(?MODULE, [named_table, public, {read_concurrency, true}]),
     {ok, #{}}.
 
--spec handle_call(tuple(), gen_server:from(), state()) -> {reply, yes | no | ok, state()}.
+-spec handle_call(tuple(), gen_server:from(), state()) ->
+          {reply, yes | no | ok | {error, system_limit}, state()}.
 handle_call({run, Fun}, _, Monitors) ->
     _ = Fun(),
     {reply, ok, Monitors};
@@ -89,9 +97,13 @@ handle_call({unregister, Key}, _, Monitors) ->
 handle_call({start, {relay, Address} = Key, {Module, Function, Args}}, _, Monitors) ->
     case alive(Key) of
         undefined ->
-            Pid = spawn(Module, Function, Args),
-            true = ets:insert(?MODULE, {{address, Pid}, Address}),
-            {reply, ok, add(Key, Pid, Monitors)};
+            try spawn(Module, Function, Args) of
+                Pid ->
+                    true = ets:insert(?MODULE, {{address, Pid}, Address}),
+                    {reply, ok, add(Key, Pid, Monitors)}
+            catch
+                error:system_limit -> {reply, {error, system_limit}, Monitors}
+            end;
         _ ->
             {reply, ok, Monitors}
     end.

@@ -7,7 +7,7 @@
 
 -export([register_name/2, unregister_name/1, whereis_name/1, send/2]).
 -export([id/1, surroundings/0, while_checking/1, whereis/2, lookup/2, send/3, cast/3]).
--export([lasting_relay/1]).
+-export([lasting_relay/1, relay/1]).
 
 -include("../quorate_tree.hrl").
 -include("../quorate_tree_otp.hrl").
@@ -115,6 +115,22 @@ lasting_relay(Address) ->
     Relay ! {?TAG, last},
     Relay.
 
+%% @doc Returns the relay of a name, which the caller has to use at once.
+-spec relay({quorate:id(), target()}) -> {ok, pid()} | {error, term()}.
+relay(Address) ->
+    case quorate_tree_name_table:relay(Address) of
+        {serving, Relay} ->
+            {ok, Relay};
+        {leaving, Relay} ->
+            case request(Relay, stay) of
+                {ok, _} -> {ok, Relay};
+                {error, Reason} -> {error, Reason};
+                {down, _} -> new_relay(Address)
+            end;
+        none ->
+            new_relay(Address)
+    end.
+
 %% @doc A cast never waits. Any other message does, because its sender expects an error if nobody
 %% has the name.
 -spec send(quorate:id(), target(), term()) -> Relay :: pid() | undefined.
@@ -181,20 +197,6 @@ or_exit({error, Reason}, Id) ->
     case quorate_tree_relay_mail:is_absent(Reason) of
         true -> undefined;
         false -> exit({Reason, {quorate_tree, whereis_name, [Id]}})
-    end.
-
-relay(Address) ->
-    case quorate_tree_name_table:relay(Address) of
-        {serving, Relay} ->
-            {ok, Relay};
-        {leaving, Relay} ->
-            case request(Relay, stay) of
-                {ok, _} -> {ok, Relay};
-                {error, Reason} -> {error, Reason};
-                {down, _} -> new_relay(Address)
-            end;
-        none ->
-            new_relay(Address)
     end.
 
 new_relay(Address) ->

@@ -12,9 +12,10 @@
 %% Nothing goes to a new wrapper before all mail to the old one is settled, which keeps the order.
 %% A message is sent again only if the wrapper has returned it, so it arrives at most once.
 %%
-%% Once a lookup has returned its pid, the relay lasts as long as the tree. Otherwise it leaves when
-%% it is idle. It announces that in its row and waits a moment, for callers that have just read the
-%% row. Later callers ask it to stay, so a name never has two relays on a node.
+%% Once a lookup has returned its pid, the relay lasts as long as the tree, or until its node needs
+%% room (quorate_tree_relay_limit). Otherwise it leaves when it is idle. It announces that in its
+%% row and waits a moment, for callers that have just read the row. Later callers ask it to stay, so
+%% a name never has two relays on a node.
 -module(quorate_tree_relay).
 
 -export([init/1, loop/1]).
@@ -28,6 +29,8 @@
 %% A caller that has exited may have had the default timeout.
 -define(ABANDON_TICKS, (5000 div ?TICK_MS)).
 -define(QUEUE_TICKS, (60000 div ?TICK_MS)).
+%% While the tree runs, mail waits this long for the earlier casts of another node.
+-define(FOLLOW_TICKS, (3000 div ?TICK_MS)).
 -define(FIND_MS, 5000).
 -define(RETRY_MS, 250).
 -define(ROUTE_MS, 400).
@@ -50,12 +53,15 @@
          last = 0 :: non_neg_integer(),            % the number of the newest mail
          queue = [] :: [#mail{}],                  % not sent, the newest first
          sent = #{} :: #{pos_integer() => #mail{}},
-         %% Saved calls after which the root has stopped: see settle_stopped/2.
-         stopped = [] :: [{#mail{}, Reply :: term(), IsCause :: boolean()}],
+         stopped = [] :: [quorate_tree_relay_mail:stopped()],
+         %% Mail after that number waits for the exit of the process (quorate_tree_casts).
+         follows = #{} :: #{reference() => {non_neg_integer(), pid(), TicksLeft :: integer()}},
          %% A process that asks the members, and the last mail for which its answer is current.
          search = none :: {pid(), reference(), non_neg_integer()} | none,
          pause = ?PAUSE_MIN_MS :: pos_integer(),
          is_looked_up = false :: boolean(),
+         used_at = 0 :: integer(),
+         offer = none :: none | made | accepted,   % to leave
          life = serving :: serving | leaving | {stopping, Reason :: term()},
          tick = 0 :: non_neg_integer(),
          is_ticking = false :: boolean(),
@@ -67,9 +73,9 @@ init({Id, Target}) ->
                         table = erlang:monitor(process, quorate_tree_name_table, [{tag, ?TAG}])})).
 
 -spec loop(#relay{}) -> no_return().
-loop(#relay{life = {stopping, Reason}, queue = [], sent = Sent, stopped = []})
+loop(#relay{life = {stopping, Reason}, queue = [], sent = Sent, stopped = []} = Relay)
   when map_size(Sent) =:= 0 ->
-    leave(Reason);
+    leave(Reason, Relay);
 loop(#relay{is_ticking = true} = Relay) ->
     receive Message -> loop(handle(Message, Relay)) end;
 loop(Relay) ->
@@ -91,10 +97,24 @@ handle({?TAG, {found, Finder, Wrapper}}, Before) ->
     Finder ! {?TAG, done},
     Relay;
 handle({?TAG, tick}, #relay{tick = Tick} = Relay) ->
-    tick(expire(Relay#relay{tick = Tick + 1, is_ticking = false}));
+    tick(maps:fold(fun count_down/3, expire(Relay#relay{tick = Tick + 1, is_ticking = false}),
+                   Relay#relay.follows));
 handle({timeout, Timer, {?TAG, Purpose}}, #relay{timer = Timer} = Relay) ->
     timeout(Purpose, Relay#relay{timer = none});
 handle({timeout, _, {?TAG, _}}, Relay) ->
+    Relay;
+handle({?TAG, {flush, To}}, #relay{queue = Queue, sent = Sent} = Relay) ->
+    case quorate_tree_relay_mail:flush(To, Queue ++ maps:values(Sent)) of
+        done -> Relay;
+        Mail -> add(Mail, Relay)
+    end;
+handle({?TAG, {follow, Pid}}, #relay{follows = Follows, last = Last} = Relay) ->
+    Ref = quorate_remote:monitor(Pid, ?TAG),
+    ticking(serving(Relay#relay{follows = Follows#{Ref => {Last, Pid, ?QUEUE_TICKS}}}));
+%% Another node may have woken the tree since the last look.
+handle({?TAG, make_room}, #relay{offer = made} = Relay) ->
+    timeout(look, Relay#relay{offer = accepted});
+handle({?TAG, make_room}, Relay) ->
     Relay;
 handle({?TAG, last}, Relay) ->
     ticking(serving(Relay#relay{is_looked_up = true}));
@@ -104,8 +124,8 @@ handle({?TAG, {ask, _, Alias, stay}}, Before) ->
     Relay = ticking(serving(Before)),
     Alias ! {Alias, {ok, ok}},
     Relay;
-handle(Message, Relay) ->
-    add(quorate_tree_relay_mail:new(Message), Relay).
+handle(Message, #relay{id = Id, target = Target} = Relay) ->
+    add(quorate_tree_relay_mail:new(Message, {Id, Target}), Relay).
 
 add(New, #relay{last = Last, queue = Queue, tick = Tick} = Relay) ->
     Mail = New#mail{number = Last + 1, tick = Tick},
@@ -113,13 +133,18 @@ add(New, #relay{last = Last, queue = Queue, tick = Tick} = Relay) ->
 
 %% Internals: the way there
 
-forward(#relay{queue = []} = Relay) ->
+forward(#relay{wrapper = {open, _, _}, follows = Follows} = Relay) when map_size(Follows) > 0 ->
     Relay;
-forward(#relay{search = {_, _, _}} = Relay) ->
+forward(Relay) ->
+    pass(Relay).
+
+pass(#relay{queue = []} = Relay) ->
     Relay;
-forward(#relay{wrapper = {closing, _, _}} = Relay) ->
+pass(#relay{search = {_, _, _}} = Relay) ->
     Relay;
-forward(#relay{id = Id, wrapper = {open, Wrapper, _}} = Before) ->
+pass(#relay{wrapper = {closing, _, _}} = Relay) ->
+    Relay;
+pass(#relay{id = Id, wrapper = {open, Wrapper, _}} = Before) ->
     case enter(Id, Wrapper) of
         {ok, Wrapper, Way} ->
             Relay = send_queue(Before),
@@ -131,7 +156,7 @@ forward(#relay{id = Id, wrapper = {open, Wrapper, _}} = Before) ->
         none ->
             find(0, Before)
     end;
-forward(Relay) ->
+pass(Relay) ->
     find(0, Relay).
 
 %% A caller that has just seen the wrapper exit wants its successor, but the notice for this process
@@ -150,7 +175,9 @@ send_queue(#relay{wrapper = {open, Wrapper, _}, line = Line, target = Target} = 
                    ok = quorate_remote:send(Wrapper, Call),
                    Sent#{Number => Mail}
            end,
-    Relay#relay{queue = [], sent = lists:foldr(Send, Relay#relay.sent, Relay#relay.queue)}.
+    Free = lists:min([all | [Number || {Number, _, _} <- maps:values(Relay#relay.follows)]]),
+    {Later, Now} = lists:splitwith(fun(Mail) -> Mail#mail.number > Free end, Relay#relay.queue),
+    Relay#relay{queue = Later, sent = lists:foldr(Send, Relay#relay.sent, Now)}.
 
 %% The finder keeps a move waiting until the queue has been sent.
 find(PauseMs, #relay{id = Id} = Relay) ->
@@ -165,8 +192,11 @@ find(PauseMs, #relay{id = Id} = Relay) ->
            end, Relay).
 
 search(Fun, #relay{search = none, last = Last} = Relay) ->
-    {Pid, Ref} = spawn_opt(erlang, apply, [fun exit_with/1, [Fun]], [{monitor, [{tag, ?TAG}]}]),
-    Relay#relay{search = {Pid, Ref, Last}}.
+    try spawn_opt(erlang, apply, [fun exit_with/1, [Fun]], [{monitor, [{tag, ?TAG}]}]) of
+        {Pid, Ref} -> Relay#relay{search = {Pid, Ref, Last}}
+    catch
+        error:system_limit -> searched({error, system_limit}, Last, Relay)
+    end.
 
 -spec exit_with(fun(() -> term())) -> no_return().
 exit_with(Fun) -> exit({done, Fun()}).
@@ -188,7 +218,7 @@ watch(Wrapper, #relay{former = {Former, _}} = Before) ->
                 Former -> without_wrapper(Before);
                 _ -> settle_stopped(kept, without_wrapper(Before))
             end,
-    Relay#relay{wrapper = {watched, Wrapper, quorate_remote:monitor(Wrapper, ?TAG)}}.
+    without_offer(Relay#relay{wrapper = {watched, Wrapper, quorate_remote:monitor(Wrapper, ?TAG)}}).
 
 without_wrapper(#relay{wrapper = {_, Wrapper, Ref}} = Relay) ->
     ok = quorate_remote:demonitor(Ref, Wrapper, []),
@@ -201,11 +231,11 @@ searched({ok, ok}, _, Relay) ->
 searched({exists, #{pid := Wrapper}}, _, #relay{wrapper = none} = Relay) when is_pid(Wrapper) ->
     next(watch(Wrapper, Relay));
 searched({exists, #{status := Status}}, _, Relay) when Status =:= sleeping; is_tuple(Status) ->
-    next(settle_stopped(kept, Relay));
+    asleep(settle_stopped(kept, Relay));
 searched({exists, _}, _, Relay) ->
     next(Relay); % it is starting, or being deleted
 searched(unknown, _, Relay) ->
-    next(Relay);
+    next(settle_stopped(kept, Relay));
 searched({error, timeout}, _, Relay) ->
     next(Relay); % each caller has its own
 searched({error, Reason}, Last, Relay) ->
@@ -215,7 +245,7 @@ searched({error, Reason}, Last, Relay) ->
         {true, _} ->
             deleted(settle_stopped(deleted, refuse(IsEarlier, Reason, Relay)));
         {_, true} ->
-            case refuse(fun(Mail) -> IsEarlier(Mail) andalso Mail#mail.asker =/= none end, Reason,
+            case refuse(fun(Mail) -> IsEarlier(Mail) andalso ?HAS_CALLER(Mail) end, Reason,
                         Relay) of
                 #relay{queue = []} = Empty -> next(Empty);
                 WithCasts -> find(?RETRY_MS, WithCasts)
@@ -231,6 +261,9 @@ refuse(Select, Reason, #relay{id = Id, queue = Queue} = Relay) ->
 
 %% Internals: the way back
 
+answered({?TAG, {ok, _}}, #mail{asker = {flush, _}} = Mail, Relay) ->
+    ok = quorate_tree_relay_mail:answer(Mail, ok),
+    Relay;
 answered({?TAG, {ok, _}}, #mail{action = find}, #relay{life = {stopping, _}} = Relay) ->
     Relay; % the caller asks the next relay
 answered({?TAG, {ok, Value}}, #mail{action = find} = Mail, Relay) ->
@@ -241,8 +274,8 @@ answered({?TAG, {ok, Reply}}, Mail, Relay) ->
     Relay;
 answered({?TAG, retry}, Mail, #relay{queue = Queue} = Relay) ->
     close(Relay#relay{queue = [Mail | Queue]}); % closed/1 restores the order
-answered({?TAG, {stopped, Reply, IsCause}}, Mail, #relay{stopped = Stopped} = Relay) ->
-    close(Relay#relay{stopped = [{Mail, Reply, IsCause} | Stopped]});
+answered({?TAG, {stopped, Reply, IsFinal}}, Mail, #relay{stopped = Stopped} = Relay) ->
+    close(Relay#relay{stopped = [{Mail, Reply, IsFinal} | Stopped]});
 %% `gen_server:stop/1' then waits for the exit of the pid that it has. A failure of a saved call
 %% would roll the tree back, so the save is a second request.
 answered({?TAG, {error, {ended, Why}}}, #mail{action = {stop, Reason}} = Mail, Relay)
@@ -258,21 +291,18 @@ answered(Answer, Mail, #relay{id = Id} = Relay) ->
     ok = quorate_tree_relay_mail:fail(Mail, Reason, Id),
     Relay.
 
-%% Their changes are not saved. That doesn't matter once the tree is deleted. If it restarts with
-%% its last saved state instead, only the call that has stopped the root gets its reply.
 settle_stopped(_, #relay{wrapper = {closing, _, _}} = Relay) ->
     Relay;
 settle_stopped(Fate, #relay{id = Id, stopped = Stopped} = Relay) ->
-    _ = [case Fate =:= deleted orelse IsCause =:= true of
-             true -> quorate_tree_relay_mail:answer(Mail, Reply);
-             false -> quorate_tree_relay_mail:fail(Mail, {ended, rolled_back}, Id)
-         end || {Mail, Reply, IsCause} <- lists:reverse(Stopped)],
+    _ = [quorate_tree_relay_mail:settle(Each, Fate, Id) || Each <- lists:reverse(Stopped)],
     Relay#relay{stopped = []}.
 
 %% Internals: the end of a wrapper
 
-down(Ref, _, #relay{table = Ref}) ->
-    leave(shutdown);
+down(Ref, _, #relay{table = Ref} = Relay) ->
+    leave(shutdown, Relay);
+down(Ref, _, #relay{follows = Follows} = Relay) when is_map_key(Ref, Follows) ->
+    pass(Relay#relay{follows = maps:remove(Ref, Follows)});
 down(Ref, {done, Result}, #relay{search = {_, Ref, Last}} = Relay) ->
     searched(Result, Last, Relay#relay{search = none});
 down(Ref, Crash, #relay{search = {_, Ref, _}} = Relay) ->
@@ -305,26 +335,39 @@ closed(#relay{id = Id, wrapper = {_, Wrapper, _}, sent = Sent, queue = Queue} = 
              end,
     {Lookups, Lost} = lists:partition(fun(Mail) -> Mail#mail.action =:= find end,
                                       maps:values(Sent)),
-    _ = [quorate_tree_relay_mail:fail(Mail, {ended, Reason}, Id) || Mail <- Lost],
+    Stopped = quorate_tree_relay_mail:lose(Lost, Reason, Id) ++ Relay#relay.stopped,
     Ordered = lists:reverse(lists:keysort(#mail.number, Lookups ++ Queue)),
-    next(without_timer(without_wrapper(Relay#relay{sent = #{}, queue = Ordered}))).
+    Emptied = Relay#relay{sent = #{}, queue = Ordered, stopped = Stopped},
+    next(without_timer(without_wrapper(Emptied))).
 
 %% Internals: waiting
 
 next(#relay{queue = [_ | _]} = Relay) ->
     forward(Relay);
-next(#relay{search = {_, _, _}} = Relay) ->
+next(#relay{search = Search, follows = Follows} = Relay) when Search =/= none; Follows =/= #{} ->
     Relay;
 next(#relay{wrapper = none, is_looked_up = false, stopped = []} = Relay) ->
     leaving(Relay);
 next(#relay{wrapper = none, pause = Pause} = Relay) ->
-    Max = case process_info(self(), monitored_by) of
-              {_, [_OnlyTheTable]} -> ?PAUSE_MAX_MS;
-              _ -> ?PAUSE_MONITORED_MS
+    Max = case quorate_tree_relay_limit:is_held() of
+              true -> ?PAUSE_MONITORED_MS;
+              false -> ?PAUSE_MAX_MS
           end,
-    later(Pause, look, Relay#relay{pause = min(2 * Pause, Max)});
+    later(min(Pause, Max), look, Relay#relay{pause = min(2 * Pause, Max)});
 next(Relay) ->
     Relay.
+
+asleep(#relay{wrapper = none, queue = [], life = serving, follows = Follows} = Relay)
+  when Follows =:= #{} ->
+    case {quorate_tree_relay_limit:is_held(), Relay} of
+        {true, _} -> next(without_offer(Relay));
+        {false, #relay{offer = accepted}} -> leaving(Relay);
+        {false, #relay{used_at = At}} ->
+            ok = quorate_tree_relay_limit:offer(At),
+            next(Relay#relay{offer = made})
+    end;
+asleep(Relay) ->
+    next(Relay).
 
 idle(#relay{is_looked_up = false, stopped = []} = Relay) -> leaving(Relay);
 idle(Relay) -> Relay.
@@ -333,8 +376,13 @@ timeout(closed, Relay) ->
     closed(Relay);
 timeout(look, #relay{id = Id, wrapper = none, search = none} = Relay) ->
     search(fun() -> look(Id) end, Relay);
-timeout(leave, #relay{life = leaving, former = {_, Reason}}) ->
-    leave(Reason);
+timeout(leave, #relay{life = leaving, offer = accepted} = Relay) ->
+    case quorate_tree_relay_limit:is_held() of
+        true -> next(serving(Relay));
+        false -> leave(normal, Relay)
+    end;
+timeout(leave, #relay{life = leaving, former = {_, Reason}} = Relay) ->
+    leave(Reason, Relay);
 timeout(_, Relay) ->
     Relay.
 
@@ -358,10 +406,23 @@ tick(#relay{wrapper = {_, Wrapper, _}, sent = Sent} = Relay) when map_size(Sent)
 tick(Relay) ->
     ok = quorate_route_calls:remove(self()),
     case Relay of
-        #relay{queue = [_ | _]} -> ticking(Relay);
-        #relay{wrapper = none, timer = none} -> next(Relay);
-        _ -> Relay
+        #relay{queue = Queue, follows = Follows} when Queue =/= []; Follows =/= #{} ->
+            ticking(Relay);
+        #relay{wrapper = none, timer = none} -> ok = quorate_tree_casts:forget(), next(Relay);
+        _ -> ok = quorate_tree_casts:forget(), Relay
     end.
+
+count_down(Ref, {_, Pid, 0}, #relay{id = Id} = Relay) ->
+    ok = quorate_remote:demonitor(Ref, Pid, []),
+    logger:notice("quorate: messages to tree ~ts no longer wait for earlier casts from ~ts, and "
+                  "may overtake them", [quorate_log:text(Id), node(Pid)]),
+    down(Ref, timeout, Relay);
+count_down(Ref, {Number, Pid, Ticks}, #relay{wrapper = Wrapper, follows = Follows} = Relay) ->
+    Left = case Wrapper of
+               {open, _, _} -> min(Ticks, ?FOLLOW_TICKS) - 1;
+               _ -> Ticks - 1
+           end,
+    Relay#relay{follows = Follows#{Ref := {Number, Pid, Left}}}.
 
 expire(#relay{id = Id, tick = Now, queue = Queue, sent = Sent} = Relay) ->
     IsOld = fun(#mail{tick = Tick}) -> Now - Tick > ?ABANDON_TICKS end,
@@ -373,7 +434,7 @@ expire(#relay{id = Id, tick = Now, queue = Queue, sent = Sent} = Relay) ->
     _ = [quorate_tree_relay_mail:fail(Mail, timeout, Id) || Mail <- Abandoned],
     _ = [abandon(Number, Relay) || #mail{number = Number} <- Abandoned, is_map_key(Number, Sent)],
     refuse(fun(#mail{tick = Tick}) -> Now - Tick > ?QUEUE_TICKS end, timeout,
-           Relay#relay{queue = Queue -- Abandoned,
+           Relay#relay{queue = quorate_tree_relay_mail:limit(Queue -- Abandoned, Now, Id),
                        sent = maps:without([Mail#mail.number || Mail <- Abandoned], Sent)}).
 
 abandon(Number, #relay{wrapper = {_, Wrapper, _}, line = Line}) ->
@@ -414,14 +475,23 @@ leaving(Relay) ->
 
 serving(#relay{life = leaving} = Relay) ->
     ok = set_status(serving, Relay),
-    without_timer(Relay#relay{life = serving});
+    serving(without_timer(Relay#relay{life = serving}));
 serving(Relay) ->
-    Relay.
+    (without_offer(Relay))#relay{used_at = quorate_deadline:now_ms()}.
+
+%% The next look, which repeats the offer, may be minutes away.
+without_offer(#relay{offer = none} = Relay) ->
+    Relay;
+without_offer(#relay{used_at = At} = Relay) ->
+    ok = quorate_tree_relay_limit:withdraw(At),
+    later(?PAUSE_MONITORED_MS, look, Relay#relay{offer = none}).
 
 set_status(Status, #relay{id = Id, target = Target}) ->
     quorate_tree_name_table:set_status({Id, Target}, Status).
 
--spec leave(term()) -> no_return().
-leave(Reason) ->
+-spec leave(term(), #relay{}) -> no_return().
+leave(Reason, Relay) ->
+    _ = without_offer(Relay),
+    ok = quorate_tree_casts:forget(),
     ok = quorate_route_calls:remove(self()),
     exit(Reason).

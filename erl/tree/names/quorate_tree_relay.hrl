@@ -6,6 +6,9 @@
         {number = 0 :: non_neg_integer(),          % in the order of arrival
          sender :: pid() | unknown,
          action :: quorate_tree_relay_protocol:action(),
-         %% Who waits for the result: a caller of OTP, or quorate_tree_names.
-         asker = none :: {call, gen_server:from()} | {alias, reference()} | none,
+         %% Who waits for the result: a caller of OTP, quorate_tree_names, or quorate_tree_casts.
+         asker = none :: {call, gen_server:from()} | {alias, reference()}
+                       | {flush, pid() | reference()} | none,
          tick = 0 :: non_neg_integer()}).          % the relay's clock at its arrival
+
+-define(HAS_CALLER(Mail), (Mail#mail.asker =/= none andalso element(1, Mail#mail.asker) =/= flush)).

@@ -1,0 +1,148 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% Casts between trees whose node stops, and what a node's relays may cost.
+-module(tree_casts_SUITE).
+-include_lib("common_test/include/ct.hrl").
+-include_lib("stdlib/include/assert.hrl").
+-include("quorate_test.hrl").
+-compile([export_all, nowarn_export_all]).
+
+-import(quorate_ct, [on/2]).
+
+-define(WAIT_MS, 60000).
+-define(WAIT, #{timeout => ?WAIT_MS}).
+
+suite() -> [{timetrap, {seconds, 120}}].
+
+all() ->
+    [casts_outlast_their_node, the_last_node_logs_its_casts, a_queue_is_bounded,
+     relays_make_room_for_processes, relays_make_room_in_memory].
+
+init_per_testcase(Case, Config) -> [{context, quorate_ct:start(Case)} | Config].
+
+end_per_testcase(_, Config) -> ct_cluster:stop(Config).
+
+%% The trees of a pair count to each other. Half of them cast to a looked-up pid.
+casts_outlast_their_node(Given) ->
+    Config = ct_cluster:start(?config(context, Given), [], Given),
+    Leaver = worker("leaver", Config),
+    Numbers = lists:seq(0, 11),
+    on(Leaver, fun() -> [create(N, {0, []}) || N <- Numbers] end),
+    Home = worker("home", Config),
+    on(Leaver, fun() ->
+        [ok = call(N, fun(State) -> self() ! {count, to(N bxor 1)}, State end) || N <- Numbers],
+        await_casts(Numbers),
+        ok = application:stop(quorate)
+    end),
+    on(Home, fun() ->
+        await_casts(Numbers),
+        [?assertEqual(lists:seq(1, length(Got)), Got) || N <- Numbers, Got <- [received(N)]]
+    end).
+
+the_last_node_logs_its_casts(Config) -> on(local([], Config), fun() ->
+    create(1, 0),
+    ok = quorate_agent:leave(),
+    ct_trees:follow_log(),
+    ok = gen_server:cast(name(1), 1),
+    ok = application:stop(quorate),
+    ct_trees:await_log("may be lost")
+end).
+
+%% The tree waits in its init.
+a_queue_is_bounded(Config) -> on(local([], Config), fun() ->
+    create(1, {0, []}),
+    true = ct_releases:sleep(id(1)),
+    ct_trees:follow_log(),
+    true = register(?MODULE, self()),
+    [gen_server:cast(name(1), {N, Mib}) || Mib <- [binary:copy(<<0>>, 1 bsl 20)],
+                                           N <- lists:seq(1, 100)],
+    Root = ct_trees:reached(),
+    ?assertExit({busy, _}, gen_server:call(name(1), get, 20000)),
+    ct_trees:await_log("may be lost (busy)"),
+    Root ! go,
+    ?awaitMatch([_ | _], catch received(1)),
+    ?assertEqual(lists:seq(1, 32), received(1))
+end).
+
+relays_make_room_for_processes(Config) -> on(local(["+P", "1024"], Config), fun() ->
+    {Kept, Relays} = look_up(400),
+    ?assertEqual(Relays, alive(Relays)),
+    _ = [spawn_link(timer, sleep, [infinity])
+         || _ <- lists:seq(erlang:system_info(process_count), 730)],
+    assert_oldest_leave(Kept, Relays)
+end).
+
+%% By that limit, memory is always short.
+relays_make_room_in_memory(Config) -> on(local([], Config), fun() ->
+    ok = supervisor:terminate_child(quorate_sup, quorate_tree_relay_limit),
+    {ok, _} = quorate_tree_relay_limit:start_link(#{memory => 1}),
+    {Kept, Relays} = look_up(300),
+    assert_oldest_leave(Kept, Relays)
+end).
+
+%% The oldest relays are of a running tree, monitored, and linked. A tree can have many names.
+look_up(Count) ->
+    [Running, Monitored, Linked, First] =
+        [begin create(N, 0), quorate_tree:whereis_name(id(N)) end || N <- [1, 2, 3, 4]],
+    _ = monitor(process, Monitored),
+    true = link(Linked),
+    [true = ct_releases:sleep(id(N)) || N <- [2, 3, 4]],
+    {[Running, Monitored, Linked],
+     [First | [begin timer:sleep(1), quorate_tree_names:lasting_relay({id(4), {name, N}}) end
+               || N <- lists:seq(1, Count)]]}.
+
+assert_oldest_leave(Kept, Relays) ->
+    ?awaitMatch([], alive(lists:sublist(Relays, 10))),
+    ?assertEqual([lists:last(Relays) | Kept], alive([lists:last(Relays) | Kept])),
+    ?assertEqual(0, gen_server:call(quorate_tree:whereis_name(id(4)), get, ?WAIT_MS)).
+
+%% The server
+
+init(State) ->
+    case whereis(?MODULE) of
+        undefined -> ok;
+        Test -> Test ! {reached, self()}, receive go -> ok end
+    end,
+    {ok, State}.
+
+handle_call(Request, From, State) -> ct_plant:handle_call(Request, From, State).
+
+handle_cast({N, _}, {Sent, Got}) -> {noreply, {Sent, [N | Got]}}.
+
+handle_info({count, To}, {Sent, Got}) ->
+    ok = gen_server:cast(To, {Sent + 1, <<>>}),
+    _ = erlang:send_after(5, self(), {count, To}),
+    {noreply, {Sent + 1, Got}}.
+
+%% Helpers
+
+to(N) when N < 6 -> name(N);
+to(N) -> quorate_tree:whereis_name(id(N)).
+
+await_casts(Numbers) ->
+    [?awaitMatch(true, length(received(N)) > Before + 10)
+     || {N, Before} <- [{Each, length(received(Each))} || Each <- Numbers]].
+
+received(N) -> lists:reverse(element(2, call(N, get))).
+
+alive(Pids) -> lists:filter(fun erlang:is_process_alive/1, Pids).
+
+id(N) -> integer_to_binary(N).
+
+name(N) -> {via, quorate_tree, id(N)}.
+
+call(N, Request) -> gen_server:call(name(N), Request, ?WAIT_MS).
+
+create(N, State) ->
+    Start = {gen_server, start_link, [name(N), ?MODULE, State, []]},
+    {ok, _} = quorate:create_sandbox(id(N), Start, ?WAIT#{tree => true}).
+
+local(Args, Config) ->
+    Node = quorate_ct:node(?config(context, Config), "local", #{name => false, args => Args}),
+    _ = ct_nodes:run_application(Node, [{member, local}, {data_dir, temporary}]),
+    Node.
+
+worker(Name, Config) ->
+    [Member | _] = Members = ?config(members, Config),
+    Worker = quorate_ct:worker(?config(context, Config), Name, Members, #{sandboxes => 1000}),
+    _ = quorate_ct:await_worker(?config(client, Config), Member, Worker),
+    Worker.
