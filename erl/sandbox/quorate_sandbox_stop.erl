@@ -217,9 +217,14 @@ change_child(#{start := {quorate_tree, _, [_, Given]}} = Child, #state{id = Id, 
   when is_pid(Pid) ->
     State = Before#state{child = quorate_spec:adapt(Child, Pid)},
     case {quorate_node_table:is_tree(Id), quorate_tree_spec:options(Given)} of
-        {true, {ok, Options}} -> Pid ! {'$quorate_tree', {options, Options}}, {noreply, State};
-        {false, {ok, _}} -> become_tree(without_saver(release(State)));
-        {_, {error, Why}} -> {noreply, complain({options, [Why]}, Before)}
+        {true, {ok, Options}} ->
+            Pid ! {'$quorate_tree', {restart, maps:with([restart, is_untyped], Child)}},
+            Pid ! {'$quorate_tree', {options, Options}},
+            {noreply, State};
+        {false, {ok, _}} ->
+            become_tree(without_saver(release(State)));
+        {_, {error, Why}} ->
+            {noreply, complain({options, [Why]}, Before)}
     end;
 change_child(Child, State) ->
     {noreply, State#state{child = quorate_spec:adapt(Child, State#state.pid)}}.

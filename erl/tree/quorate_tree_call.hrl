@@ -13,7 +13,8 @@
          request :: quorate_tree_client:request() | {root, term()} | checkpoint,
          is_saved = false :: boolean(),
          relayed = none :: #relayed{} | none,
-         saves_stop_of = none :: binary() | none,  % the relay whose `stop' it follows
+         %% The `stop' that it follows.
+         saves_stop_of = none :: {Relay :: binary(), quorate_tree_relay_protocol:target()} | none,
          ms :: pos_integer(),
          process :: pid() | undefined,             % that is called, or runs the function
          until = 0 :: quorate_deadline:deadline(),

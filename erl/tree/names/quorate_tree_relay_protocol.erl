@@ -2,10 +2,11 @@
 %% @private
 %% @doc The requests of a relay, and what the wrapper makes of them. Nodes of other releases
 %% exchange them, so their form must not change. Besides the results of any request, the answer can
-%% be `{stopped, Reply, IsCause}': the root has stopped before a saved call could be saved.
+%% be `{stopped, Reply, IsFinal}': the root has stopped before a saved call could be saved. Only
+%% 0.10.0 sends `false', for a reply that holds only if the tree is deleted.
 -module(quorate_tree_relay_protocol).
 
--export([request/4, to_call/3, is_saved/2, holder/1, child/1, pass/4, is_own/1]).
+-export([request/4, to_call/3, is_saved/2, saves_stops/1, holder/1, child/1, pass/4, is_own/1]).
 
 -export_type([target/0, action/0, mail_id/0]).
 
@@ -36,9 +37,10 @@ request(MailId, Sender, Target, Action) ->
 
 -spec to_call(gen_server:from(), {relayed, pid() | unknown, tuple()},
               quorate_tree_spec:options()) -> #call{}.
-to_call(From, {relayed, Sender, {{Relay, _}, _, _, {save, _}}}, Options) ->
-    #call{from = From, request = {run, {timer, sleep, [0]}}, ms = ?SAVED_MS, saves_stop_of = Relay,
-          is_saved = maps:get(save_calls, Options, false) =/= false andalso not is_own(Sender)};
+to_call(From, {relayed, Sender, {{Relay, _}, _, Target, {save, _}}}, Options) ->
+    #call{from = From, request = {run, {timer, sleep, [0]}}, ms = ?SAVED_MS,
+          saves_stop_of = {Relay, Target},
+          is_saved = saves_stops(Options) andalso not is_own(Sender)};
 to_call({Relay, _} = From, {relayed, Sender, {MailId, Hash, Target, Action}}, Options) ->
     Caller = case Sender of
                  unknown -> Relay;
@@ -50,6 +52,10 @@ to_call({Relay, _} = From, {relayed, Sender, {MailId, Hash, Target, Action}}, Op
         true -> Call#call{is_saved = true, ms = ?SAVED_MS};
         false -> Call
     end.
+
+-spec saves_stops(quorate_tree_spec:options()) -> boolean().
+saves_stops(Options) ->
+    maps:get(save_calls, Options, quorate_tree_spec:is_durable(Options)) =/= false.
 
 %% @doc A request is saved if the user's function has no clause for it, or doesn't return.
 -spec is_saved(action(), quorate_tree_spec:options()) -> boolean().

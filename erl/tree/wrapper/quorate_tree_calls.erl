@@ -4,13 +4,13 @@
 %% A call goes only to a process whose state has been restored.
 -module(quorate_tree_calls).
 
--export([deliver/3, await_down/2, last_replies/1, finish/2]).
+-export([deliver/3, await_down/2, finish/2]).
 
 -include("../quorate_tree.hrl").
 -include("../quorate_tree_otp.hrl").
 -include("quorate_tree_wrapper.hrl").
 
--dialyzer({no_improper_lists, [await_down/2, unread_replies/2]}).
+-dialyzer({no_improper_lists, await_down/2}).
 
 %% @doc `IsUpdated': the records have been updated since the call arrived. Only relayed messages
 %% can be `done' at once, or wait `behind' another.
@@ -26,15 +26,13 @@ deliver(#call{relayed = #relayed{}} = Call, IsUpdated, #wrapper{control = Contro
         true -> {behind, Wrapper};
         false -> note_stop(relay(Call, IsUpdated, Wrapper), Call, Wrapper)
     end;
-%% A rollback since the stop may have brought the process back.
-deliver(#call{saves_stop_of = Relay} = Call, IsUpdated, #wrapper{stops = Stops} = Before)
-  when is_map_key(Relay, Stops) ->
-    {Root, Rest} = maps:take(Relay, Stops),
-    Wrapper = Before#wrapper{stops = Rest},
-    case {IsUpdated andalso is_whole(true, Before), root(Before)} of
+%% A rollback or a restart since the stop may have brought the process back.
+deliver(#call{saves_stop_of = {Relay, _} = Stop, is_saved = IsSaved} = Call, IsUpdated, Before) ->
+    Wrapper = Before#wrapper{stops = maps:remove(Relay, Before#wrapper.stops)},
+    case {IsUpdated andalso is_whole(true, Before), is_stop_undone(Stop, IsSaved, Before)} of
         {false, _} -> {restarting, Before};
-        {true, Root} -> deliver(Call, true, Wrapper);
-        {true, _} -> {{error, {ended, rolled_back}}, Wrapper}
+        {true, false} -> deliver(Call#call{saves_stop_of = none}, true, Wrapper);
+        {true, true} -> {{error, {ended, rolled_back}}, Wrapper}
     end;
 deliver(#call{request = {call, _, _}, is_saved = false} = Call, _, Wrapper) ->
     {begin_call(Call, 0, Wrapper), Wrapper};
@@ -53,18 +51,6 @@ await_down(Pid, #wrapper{control = Control}) ->
          {'DOWN', Ref, _, _, Why} -> {Ref, {error, {ended, Why}}}
      end || {Ref, #call{process = Called}} <- maps:to_list(quorate_tree_control:active(Control)),
             Called =:= Pid].
-
-%% @doc Returns the results of the relayed calls that were answered before the root has stopped.
--spec last_replies(#wrapper{}) ->
-          #{gen_server:from() => {ok, term()} | {stopped, term(), boolean()}}.
-last_replies(#wrapper{tree = undefined}) ->
-    #{}; % the root has finished during its start
-last_replies(#wrapper{control = Control, tree = #tree{root = Root}}) ->
-    Answered = unread_replies(quorate_tree_control:active(Control),
-                              quorate_tree_control:unsaved(Control)),
-    Last = lists:keyfind(Root#proc.pid, #call.process, [Call || {Call, _} <- Answered]),
-    maps:from_list([{From, last_reply(Call, Reply, Last, Root)}
-                    || {#call{from = From, relayed = #relayed{}} = Call, {ok, Reply}} <- Answered]).
 
 %% @doc Carries out an effect that ends a call.
 -spec finish(quorate_tree_control:effect(), #wrapper{}) -> ok.
@@ -99,21 +85,6 @@ result(checkpoint, {ok, Witnesses}, #wrapper{saved = Value, version = Version}) 
 result(_, Result, _) ->
     Result.
 
-last_reply(#call{is_saved = false}, Reply, _, _) ->
-    {ok, Reply};
-last_reply(#call{relayed = Relayed} = Last, Reply, Last, #proc{first = #{stamps := Stamps}}) ->
-    {stopped, Reply, quorate_tree_hook:is_last_caller(Relayed#relayed.caller, Stamps)};
-last_reply(_, Reply, _, _) ->
-    {stopped, Reply, false}.
-
-unread_replies(Active, Answered) ->
-    receive
-        ?REPLY(Ref, Reply) when is_map_key(Ref, Active) ->
-            unread_replies(Active, [{map_get(Ref, Active), {ok, Reply}} | Answered])
-    after 0 ->
-        Answered
-    end.
-
 %% A function may call any process by its name, so none may be waiting for its state.
 is_whole(IsUpdated, #wrapper{tree = Tree, quick = Quick}) ->
     quorate_tree_incremental:is_whole(Tree, Quick) orelse are_restored(IsUpdated, Tree).
@@ -142,11 +113,24 @@ relay(#call{request = {call, Target, _}, is_saved = IsSaved} = Call, IsUpdated, 
         false -> pass(Found, Call)
     end.
 
+%% The stop of the root gets its answer from quorate_tree_ending.
+note_stop({ok, Ref, Root, _} = Result, #call{request = {call, _, {stop, _}}},
+          #wrapper{tree = #tree{root = #proc{pid = Root}}} = Wrapper) ->
+    true = erlang:demonitor(Ref, [flush]),
+    {Result, Wrapper};
 note_stop({ok, _, _, _} = Result, #call{request = {call, _, {stop, _}}} = Call, Wrapper) ->
     #relayed{id = {Relay, _}} = Call#call.relayed,
     {Result, Wrapper#wrapper{stops = (Wrapper#wrapper.stops)#{Relay => root(Wrapper)}}};
 note_stop(Result, _, Wrapper) ->
     {Result, Wrapper}.
+
+is_stop_undone({Relay, _}, _, #wrapper{stops = Stops} = Wrapper) when is_map_key(Relay, Stops) ->
+    map_get(Relay, Stops) =/= root(Wrapper);
+is_stop_undone({_, Target}, IsSaved, #wrapper{tree = Tree} = Wrapper) ->
+    case find_holder(Target, index(Tree)) of
+        {ok, {Pid, _}, _} -> IsSaved andalso Pid =/= root(Wrapper);
+        _ -> false
+    end.
 
 root(#wrapper{tree = #tree{root = #proc{pid = Pid}}}) -> Pid.
 

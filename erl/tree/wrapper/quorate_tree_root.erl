@@ -16,10 +16,17 @@
 -define(WRITE_MS, 5000).
 
 %% @doc The start function runs in this process, so that it is the parent of the root.
-%% `finished': the root has exited normally right after its restore.
+%% `finished': the root has exited normally right after its restore, or before this start.
 -spec start(undefined | {ok, term()}, #wrapper{}) ->
           {ok, #wrapper{}} | {finished, term(), #wrapper{}} | ignore | {error, term()}.
-start(Stored, #wrapper{options = Options, origin = Origin, host = Host} = Wrapper) ->
+start(Stored, Wrapper) ->
+    case quorate_tree_ending:open(Stored, Wrapper) of
+        finished -> {finished, normal, Wrapper};
+        {error, Reason} -> {error, Reason};
+        Unfinished -> open(Unfinished, Wrapper)
+    end.
+
+open(Stored, #wrapper{options = Options, origin = Origin, host = Host} = Wrapper) ->
     case quorate_tree_value:open(Stored) of
         {error, Why} when Why =:= newer_format; not is_map_key(adopt, Options) ->
             {error, {cannot_restore, [], Why}};
@@ -81,14 +88,21 @@ stop(Reason, #wrapper{freeze = Held} = Before) ->
              end,
     true = exit(Root, Reason),
     ok = quorate_handover:await_exit(Root, Freeze, quorate_deadline:in(?STOP_MS)),
-    receive {'DOWN', Ref, process, _, Why} -> _ = abandon(leaving, Why, Wrapper), finish(Why) end.
+    Why = receive {'DOWN', Ref, process, _, Exit} -> Exit end,
+    _ = abandon(leaving, Why, Wrapper),
+    ok = send_away(), % the sandbox may kill this process during the next step
+    ok = quorate_tree_casts:keep_order(),
+    finish(Why).
 
 -spec exited(term(), #wrapper{}) -> no_return().
 exited(Given, #wrapper{host = Host, tree = Tree, options = Options} = Wrapper) ->
     Reason = quorate_tree_exits:reason(Given, Tree, Options),
     case quorate_tree_exits:must_stay() of
-        true -> leave({quorate_tree, {exited_on_restored_down, Reason}}, Wrapper);
-        false -> ok = quorate_tree_host:tell(root_exited, Host), leave(Reason, Wrapper)
+        true ->
+            leave({quorate_tree, {exited_on_restored_down, Reason}}, Wrapper);
+        false ->
+            ok = quorate_tree_host:tell(root_exited, Host),
+            leave(Reason, Wrapper#wrapper{has_root_exited = true})
     end.
 
 %% @doc The sandbox restarts the tree after that, whatever its specification says.
@@ -222,8 +236,8 @@ unless_exited(Wrapper) ->
 
 -spec leave(term(), #wrapper{}) -> no_return().
 leave(Reason, Wrapper) ->
-    _ = abandon(leaving, Reason, Wrapper),
-    ok = quorate_tree_exits:store_crashes(Wrapper#wrapper.saved, Wrapper#wrapper.host),
+    #wrapper{saved = Saved} = abandon(leaving, Reason, Wrapper),
+    ok = quorate_tree_exits:store_crashes(Saved, Wrapper#wrapper.host),
     finish(Reason).
 
 -spec finish(term()) -> no_return().
@@ -244,13 +258,10 @@ send_away() ->
 abandon(How, Reason, #wrapper{control = Before} = Wrapper) ->
     Event = {How, Reason, quorate_tree_jobs:await_write(Wrapper)},
     {Control, Effects} = quorate_tree_control:step(Event, quorate_deadline:now_ms(), Before),
-    Replies = case quorate_spec:restarts(transient, Reason) of
-                  true -> #{};
-                  false -> quorate_tree_calls:last_replies(Wrapper)
-              end,
+    {Replies, Saved} = quorate_tree_ending:replies(Reason, Wrapper),
     _ = [quorate_tree_calls:finish(with_reply(Effect, Replies), Wrapper) || Effect <- Effects],
     quorate_tree_jobs:cancel(Wrapper#wrapper{control = Control, write = none, freeze = none,
-                                             version = none}).
+                                             version = none, saved = Saved}).
 
 with_reply({reply, #call{from = From} = Call, _}, Replies) when is_map_key(From, Replies) ->
     {reply, Call, map_get(From, Replies)};
@@ -294,7 +305,9 @@ descends(Pid, Ancestors) ->
 
 drop_notices() ->
     receive
-        {?TAG, Notice} when is_atom(Notice); element(1, Notice) =/= options -> drop_notices()
+        {?TAG, Notice} when is_atom(Notice); element(1, Notice) =/= options,
+                            element(1, Notice) =/= restart ->
+            drop_notices()
     after 0 ->
         ok
     end.

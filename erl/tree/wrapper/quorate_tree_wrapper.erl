@@ -37,9 +37,10 @@ init(Parent, Start, Given, Stored, Host) ->
     Options = quorate_tree_carry:at_start(Given, Stored),
     _ = process_flag(trap_exit, true),
     {ok, Empty} = quorate_tree_value:open(undefined),
+    Origin = maps:get(origin, Options, #{}),
     New = #wrapper{parent = Parent, host = Host, start = Start, saved = Empty,
-                   options = maps:remove(origin, Options), origin = maps:get(origin, Options, #{}),
-                   control = quorate_tree_control:new()},
+                   options = maps:remove(origin, Options), origin = maps:remove(ending, Origin),
+                   ending = maps:get(ending, Origin, #{}), control = quorate_tree_control:new()},
     case quorate_tree_root:start(Stored, New) of
         {ok, Wrapper} ->
             Reported = quorate_tree_jobs:report(Wrapper),
@@ -193,6 +194,8 @@ notice({options, Options}, #wrapper{tree = Tree, host = Host} = Wrapper) ->
     Wrapper#wrapper{options = quorate_tree_carry:after_change(Options, Wrapper#wrapper.options)};
 notice({is_going_to_sleep, Sleeps}, #wrapper{options = Options} = Wrapper) ->
     Wrapper#wrapper{options = Options#{is_going_to_sleep => Sleeps}};
+notice({restart, Restart}, #wrapper{ending = Terms} = Wrapper) ->
+    Wrapper#wrapper{ending = maps:merge(maps:with([deployment], Terms), Restart)};
 notice(root_restored, Wrapper) ->
     Wrapper;
 notice({hook_failed, Why}, Wrapper) ->

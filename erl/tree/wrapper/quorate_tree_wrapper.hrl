@@ -9,6 +9,8 @@
          start :: {module(), atom(), [term()]},
          options :: quorate_tree_spec:options(),
          origin = #{} :: quorate_tree_origin:origin(),
+         ending = #{} :: quorate_tree_ending:terms(),
+         has_root_exited = false :: boolean(),
          control :: quorate_tree_control:control(),
          tree :: #tree{} | undefined,
          saved :: quorate_tree_value:value(),      % the last snapshot
