@@ -30,10 +30,18 @@ start(Spec, Options, From, State) ->
           quorate_spec:restarts(Options), From, State#state{options = Options}).
 
 start({ok, Child}, {ok, Checkpoint}, {ok, Limit}, From, State) ->
-    start_from(From, configure(Checkpoint, State#state{child = Child, limit = Limit}));
+    start_in_turn(From, configure(Checkpoint, State#state{child = Child, limit = Limit}));
 start(Child, Checkpoint, Limit, _, State) ->
     [Reason | _] = [Reason || {error, Reason} <- [Child, Checkpoint, Limit]],
     {stop, {shutdown, {failed, Reason}}, State}.
+
+%% A server loads its state after its start, and isolated sandboxes take turns at quorate_keepers.
+start_in_turn(From, #state{child = #{start := {Module, _, _}}, urgency = Urgency} = State)
+  when Urgency =/= at_once, Module =/= quorate_server,
+       not is_map_key(isolation, State#state.options) ->
+    quorate_throttle:run(restores, Urgency, fun() -> start_from(From, State) end);
+start_in_turn(From, State) ->
+    start_from(From, State).
 
 start_from({none, Recovered}, State) ->
     start_child(Recovered, State);
@@ -90,6 +98,8 @@ call_start(#{version := Version} = Context, #state{child = Child, options = Opti
     ok = watch_budget(starting, State),
     ok = case Child of
              #{start := {quorate_tree, _, _}} ->
+                 IsDurable = quorate_tree_spec:is_durable_spec(Child),
+                 ok = quorate_node_table:put_flag(State#state.id, is_durable, IsDurable),
                  quorate_node_table:put_tree(State#state.id, carried);
              #{} -> ok
          end,

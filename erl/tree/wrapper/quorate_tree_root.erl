@@ -141,6 +141,13 @@ restore(Root, Stored, Empty, Wrapper) ->
         {error, shutdown} when Stored =/= undefined, Empty#tree.failed_starts =:= 0 ->
             ok = clean_up(),
             start(Stored, Empty#tree{failed_starts = 1}, Wrapper);
+        {error, {cannot_restore, Path, Why}} = Error
+          when Why =:= no_answer; Why =:= {start_child, timeout} ->
+            logger:warning("quorate: the start of tree ~ts has timed out at child ~ts; its saved "
+                           "state is intact, and the start is repeated. If it keeps timing out, "
+                           "look for an overloaded node or a child that blocks",
+                           [quorate_tree_host:name(Wrapper#wrapper.host), quorate_log:text(Path)]),
+            Error;
         {error, {cannot_restore, _, _}} = Error ->
             logger:error("quorate: the saved state of tree ~ts can't be restored; go back to the "
                          "code that saved it, deploy a code_change with a higher vsn or an "
