@@ -19,7 +19,9 @@
 %% `Quorate.Tree.Registry' describes the order of messages and the errors, which apply here too.
 %%
 %% This is also the behaviour of <em>adapters</em>, which convert a state that can't be carried as
-%% it is. Both callbacks run in the child's process, so `restore/2' can start timers and monitors.
+%% it is. `save/1' and `restore/2' run in the child's process, so the latter can start timers and
+%% monitors. `converted_by/0' says who converts a saved value when the child has a new version: its
+%% `code_change', before `restore/2', or the `adapter' alone. That applies to earlier saves too.
 -module(quorate_tree).
 
 -export([run/2, run/3, info/1, reset/2, discard/2, resend/2, send_after/2, decode/1, check/3]).
@@ -31,6 +33,9 @@
 
 -callback save(State :: term()) -> Saved :: term().
 -callback restore(Saved :: term(), Fresh :: term()) -> State :: term().
+-callback converted_by() -> code_change | adapter.
+
+-optional_callbacks([converted_by/0]).
 
 -type options() ::
         true | quorate:opts(#{durable => boolean(), on_restart => restore | fresh,
@@ -54,7 +59,7 @@
                   not_carried := [problem()], hints => [problem()],
                   set_aside := [#{path := path(), module := module(), name := term(),
                                   reason := absent | not_carried | crashed | replaced | reset
-                                            | message | held,
+                                            | message | held | unconverted,
                                   size := non_neg_integer()}],
                   timers => [#{path := path(), module := module(), type := timer | timeout,
                                at := UnixMs :: integer(), message := term()}],

@@ -15,7 +15,7 @@ defmodule Quorate.Tree do
   of `Quorate.call/3`, and `{:badarg, :not_a_tree}`.
 
   This is also the behaviour of *adapters*, which convert a state that can't be carried as it is.
-  Both callbacks run in the child's process.
+  `c:save/1` and `c:restore/2` run in the child's process.
   """
 
   alias Quorate.Options
@@ -28,6 +28,16 @@ defmodule Quorate.Tree do
   start timers and monitors.
   """
   @callback restore(saved :: term(), fresh :: term()) :: state :: term()
+
+  @doc """
+  Says who converts a saved value when the child has a new `@vsn`, whenever that value was saved.
+
+  With `:code_change`, the child's `code_change` gets the value, and `c:restore/2` gets the result.
+  With `:adapter`, `c:restore/2` gets the value as it was saved.
+  """
+  @callback converted_by() :: :code_change | :adapter
+
+  @optional_callbacks converted_by: 0
 
   @typedoc "A child's id, its name, its key in a `Registry`, or its path as `info/1` lists it."
   @type child :: :quorate_tree.child()

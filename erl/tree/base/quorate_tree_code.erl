@@ -77,12 +77,17 @@ check_functions(Saved, Read) ->
         _ -> refuse_functions(outdated(Read()))
     end.
 
-%% @doc Converts a value that has the shape of the state. Whether it fits is left to its adapter.
+%% @doc Passes an adapter's value to `code_change'. Whether it fits is left to the adapter.
 -spec convert_value(quorate_tree_value:entry(), {module(), term(), quorate_tree_process:first()},
                     Value :: term(), Fresh :: term()) -> term().
 convert_value(Entry, {Module, _, #{behaviour := gen_statem} = First}, {Name, Data}, {_, Fresh}) ->
     [NewName, NewData] = code_change(Entry, Module, [Name, Data]),
     {NewName, add_keys(Entry, First, NewData, Fresh)};
+convert_value(Entry, {Module, _, #{behaviour := gen_statem}}, Value, _) ->
+    case {compare_vsn(Entry, Module), erlang:function_exported(Module, code_change, 4)} of
+        {changed, true} -> throw({cannot_restore, other_shape});
+        _ -> Value
+    end;
 convert_value(Entry, {Module, _, First}, Value, Fresh) ->
     add_keys(Entry, First, hd(code_change(Entry, Module, [Value])), Fresh).
 

@@ -1,15 +1,33 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc Makes the state with which a process continues from what was saved of it, by its rule. This
-%% runs in that process, and throws `{cannot_restore, Why}'.
+%% @doc Makes the state with which a process continues from what was saved of it, by its rule. Both
+%% functions throw `cannot_restore'.
 %%
-%% Either an adapter or `code_change' converts a value, never both. An adapter that is new or has
-%% changed may have been written to convert, so `code_change' gets only the value of an unchanged
-%% adapter, and only if that has the shape of the state.
+%% Either an adapter or `code_change' converts a value, never both, and the adapter's
+%% `converted_by/0' says which. Without it, an adapter that is new or has changed may have been
+%% written to convert. So `code_change' then gets only the value of an unchanged adapter, and only
+%% if that has the shape of the state. Any other case is `unknown', and is left to the adapter.
 -module(quorate_tree_conversion).
 
--export([run/4]).
+-export([prepare/1, run/4]).
 
+-include("../quorate_tree.hrl").
+
+%% @doc Runs in the wrapper before a restore. If a `code_change' would be skipped on a guess, a
+%% durable tree refuses to start, and any other tree keeps a copy of the saved state.
+-spec prepare(#tree{}) -> #tree{}.
+prepare(#tree{options = Options} = Tree) ->
+    Guessed = [{Path, Adapter, Entry}
+               || {Path, #proc{saved = {restore, #{body := _} = Entry}, module = Module,
+                               rule = {adapter, Adapter}}} <- quorate_tree_walk:list(Tree),
+                  is_skipped(Entry, Module, Adapter)],
+    case {Guessed, quorate_tree_spec:is_durable(Options)} of
+        {[], _} -> Tree;
+        {[First | _], true} -> refuse(First);
+        {_, false} -> quorate_tree_unconverted:add([{At, Old} || {At, _, Old} <- Guessed], Tree)
+    end.
+
+%% @doc Runs in the process that gets the state.
 -spec run(quorate_tree_value:entry(), {module(), Rule :: term(), quorate_tree_process:first()},
           FromInit :: [quorate_tree_config:field()], {Saved :: term(), Fresh :: term()}) -> term().
 run(Entry, {Module, _, _} = Code, FromInit, {Saved, Fresh}) ->
@@ -29,40 +47,76 @@ run(Entry, {Module, _, _} = Code, FromInit, {Saved, Fresh}) ->
 
 %% A misspelt rule is reported, and must not keep the tree from starting with a plain state.
 convert(Entry, {_, {adapter, Adapter}, _} = Code, Saved, Fresh) ->
-    case code:ensure_loaded(Adapter) =:= {module, Adapter}
-        andalso erlang:function_exported(Adapter, restore, 2) of
+    case can_restore(Adapter) of
         true -> Adapter:restore(value(Entry, Code, Saved, Fresh), Fresh);
         false -> quorate_tree_code:convert(Entry, Code, Saved, Fresh)
     end;
 convert(Entry, Code, Saved, Fresh) ->
     quorate_tree_code:convert(Entry, Code, Saved, Fresh).
 
-value(Entry, {Module, {adapter, Adapter}, _} = Code, Saved, Fresh) ->
+can_restore(Adapter) ->
+    code:ensure_loaded(Adapter) =:= {module, Adapter}
+        andalso erlang:function_exported(Adapter, restore, 2).
+
+%% An entry from before the child had an adapter has the state itself.
+value(#{adapter := _} = Entry, Code, Saved, Fresh) ->
+    converted(Entry, Code, Saved, Fresh);
+value(Entry, {_, {adapter, Adapter}, _} = Code, Saved, Fresh) ->
+    Adapter:save(converted(Entry, Code, Saved, Fresh)).
+
+converted(#{module := Module} = Entry, {Module, {adapter, Adapter}, _} = Code, Saved, Fresh) ->
+    case {converter(Entry, Adapter), needs_code_change(Entry, Module)} of
+        {code_change, _} -> quorate_tree_code:convert_value(Entry, Code, Saved, Fresh);
+        {unknown, true} -> ok = note_skipped(Module), Saved;
+        _ -> Saved
+    end;
+converted(_, _, Saved, _) ->
+    Saved. % the versions of a renamed module can't be compared
+
+converter(Entry, Adapter) ->
     Checksum = quorate_tree_code:checksum(Adapter),
-    case Entry of
-        #{module := Module, adapter := Adapter, adapter_code := Checksum} ->
-            quorate_tree_code:convert_value(Entry, Code, Saved, Fresh);
-        #{adapter := _} ->
-            ok = skip_code_change(Entry, Module),
-            Saved;
-        #{} ->
-            ok = skip_code_change(Entry, Module),
-            Adapter:save(Saved)
+    case {declaration(Adapter), Entry} of
+        {code_change, _} -> code_change;
+        {adapter, _} -> adapter;
+        {_, #{adapter := Adapter, adapter_code := Checksum}} -> code_change;
+        _ -> unknown
     end.
 
-%% The versions of a renamed module can't be compared.
-skip_code_change(#{module := Module} = Entry, Module) ->
-    case quorate_tree_code:compare_vsn(Entry, Module) =:= changed
-        andalso lists:keymember(code_change, 1, Module:module_info(exports)) of
-        true ->
-            Name = quorate_wording:say(quorate_wording:syntax(Module), {value, Module}),
-            Text = quorate_untrusted:text(<<"code_change of ", Name/binary, " was skipped">>, 255),
-            quorate_tree_host:tell({code_change_skipped, Text}, quorate_tree_host:own());
-        false ->
-            ok
+declaration(Adapter) ->
+    case erlang:function_exported(Adapter, converted_by, 0) of
+        true -> Adapter:converted_by();
+        false -> none
+    end.
+
+%% Throws if the state is newer than the code.
+needs_code_change(Entry, Module) ->
+    quorate_tree_code:compare_vsn(Entry, Module) =:= changed
+        andalso lists:keymember(code_change, 1, Module:module_info(exports)).
+
+is_skipped(#{module := Module} = Entry, Module, Adapter) ->
+    try
+        needs_code_change(Entry, Module) andalso can_restore(Adapter)
+            andalso converter(Entry, Adapter) =:= unknown
+    catch
+        _:_ -> false % run/4 meets the same error, and reports it
     end;
-skip_code_change(_, _) ->
-    ok.
+is_skipped(_, _, _) ->
+    false.
+
+-spec refuse({quorate_tree:path(), module(), quorate_tree_value:entry()}) -> no_return().
+refuse({Path, Adapter, #{module := Module}}) ->
+    logger:error("quorate: durable tree ~ts doesn't start, because ~ts has a new vsn, and its "
+                 "adapter doesn't say who converts the saved state; define converted_by/0 in ~ts, "
+                 "and return code_change or adapter",
+                 [quorate_tree_host:name(quorate_tree_host:own()), name(Module), name(Adapter)]),
+    throw({cannot_restore, Path, {needs_converted_by, Adapter}}).
+
+note_skipped(Module) ->
+    Name = name(Module),
+    Text = quorate_untrusted:text(<<"code_change of ", Name/binary, " was skipped">>, 255),
+    quorate_tree_host:tell({code_change_skipped, Text}, quorate_tree_host:own()).
+
+name(Module) -> quorate_wording:say(quorate_wording:syntax(Module), {value, Module}).
 
 %% Arguments are states.
 frame({Module, Function, Args, Place}) when is_list(Args) ->

@@ -71,7 +71,8 @@ restore(Before, Mode) ->
         [] ->
             Before#tree{has_restarts = false};
         _ ->
-            Matched = match(start_children(Before, Mode, #{}), true),
+            Started = start_children(Before, Mode, #{}),
+            Matched = quorate_tree_conversion:prepare(match(Started, true)),
             Tree = quorate_tree_waits_stored:set_aside(quorate_tree_handles:add_absent(Matched)),
             Exited = maps:from_keys(put_back(Tree, all), true),
             Due = due(Tree),

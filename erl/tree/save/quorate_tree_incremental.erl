@@ -106,7 +106,8 @@ finish({Records, Drifted, IsIdle}, #quick{tree = Old, value = OldValue} = Before
     Next = Before#quick{tree = Tree, value = Value,
                         stamped = maps:merge(Before#quick.stamped, Renewed)},
     Quick = lists:foldl(fun watch/2, Next, maps:to_list(Records)),
-    MustFit = Quick#quick.has_items andalso lists:any(fun has_grown/1, Pairs),
+    MustFit = (Quick#quick.has_items orelse quorate_tree_unconverted:exist(Tree))
+        andalso lists:any(fun has_grown/1, Pairs),
     case not MustFit orelse quorate_tree_host:fits(Value) of
         true -> {Tree, Quick, IsReportDue};
         false -> too_large

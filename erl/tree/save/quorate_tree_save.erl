@@ -20,7 +20,8 @@
 -spec save(#tree{}) -> #tree{}.
 save(#tree{root = Root} = Tree) ->
     Procs = quorate_tree_walk:procs(Tree),
-    Saved = Tree#tree{root = save([], Root, [], if_needed(Procs, fun() -> known(Tree) end))},
+    Known = if_needed(Procs, fun() -> known(Tree) end),
+    Saved = quorate_tree_unconverted:fit(Tree#tree{root = save([], Root, [], Known)}),
     case lists:any(fun has_items/1, Procs) of
         true -> quorate_tree_waits_stored:fit(Saved);
         false -> Saved

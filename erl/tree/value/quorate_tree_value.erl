@@ -46,7 +46,8 @@
           children => #{Key :: term() => entry()}, next => pos_integer(),
           failed_at => integer(),               % see quorate_tree_spent
           started => pid()}.                    % only while it is being restored
--type aside() :: {quorate_tree:path(), not_carried | crashed | replaced | reset | message | held,
+-type aside() :: {quorate_tree:path(), not_carried | crashed | replaced | reset | message | held
+                                       | unconverted,
                   entry()}.
 -type problem() :: {Reason :: atom(), Field :: [term()]}.
 

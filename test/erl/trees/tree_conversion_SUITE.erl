@@ -11,6 +11,8 @@
 
 -define(GAME, #{id => g, start => {gen_server, start_link, [game, [], []]}}).
 -define(SAME, ["save(S) -> S.", "restore(S, _) -> S."]).
+-define(EDITED, ["unrelated() -> edit." | ?SAME]).
+-define(DECLARED, "converted_by() -> code_change.").
 -define(HUNDREDFOLD, "code_change(1, #{n := N} = S, _) -> {ok, S#{n := 100 * N}}.").
 
 -include("ct_trees.hrl").
@@ -19,7 +21,8 @@ cases() ->
     [each_state_is_converted_once, a_failed_conversion_logs_its_stack,
      conversions_replace_old_functions, configured_rules, ensure_warns_once, mistaken_rules,
      an_unknown_rule_fails_no_start, fields_from_init, hints_about_sources,
-     workers_of_handle_continue].
+     workers_of_handle_continue, an_adapter_declares_who_converts, a_durable_tree_does_not_guess,
+     a_skipped_state_is_copied, a_copy_gives_way].
 
 each_state_is_converted_once(Config) -> on_node(Config, fun() ->
     Converting = ["save(S) -> S.", "restore(#{n := 1}, F) -> F#{n := 100}; restore(S, _) -> S."],
@@ -44,6 +47,80 @@ each_state_is_converted_once(Config) -> on_node(Config, fun() ->
      end || {Before, After, Notes} <- [{?SAME, ?SAME, 0}, {?SAME, Converting, 1}, {Other, Other, 1},
                                        {none, Converting, 1}]]
 end).
+
+%% No save has seen the declaration.
+an_adapter_declares_who_converts(Config) -> on_node(Config, fun() ->
+    Part = ["save(S) -> maps:with([n], S).", "restore(S, F) -> maps:merge(F, S)."],
+    Tenfold = ["converted_by() -> adapter.", "save(S) -> S.",
+               "restore(#{n := 5}, F) -> F#{n := 50}; restore(S, _) -> S."],
+    [begin
+         ok = sleep_through_release(Before, After, true),
+         ?assertMatch(#{n := Expected}, state(g)),
+         ?assertEqual({0, []}, {notes(code_change_skipped), ct_trees:aside()}),
+         cycle(),
+         ?assertMatch(#{n := Expected}, state(g)),
+         sleep(),
+         game(1, "#{}", []),
+         ?assertMatch({error, {start_failed, {_, _, {newer_state, 2, 1}}}}, quorate:wake(tree))
+     end || {Before, After, Expected} <- [{?SAME, [?DECLARED | ?SAME], 500},
+                                          {none, [?DECLARED | ?SAME], 500},
+                                          {Part, [?DECLARED | Part], 500},
+                                          {?SAME, Tenfold, 50}, {Tenfold, Tenfold, 50}]]
+end).
+
+a_durable_tree_does_not_guess(Config) -> on_node(Config, fun() ->
+    ok = sleep_through_release(?SAME, ?EDITED, #{durable => true}),
+    ?assertEqual({error, {start_failed, {cannot_restore, [g], {needs_converted_by, game_adapter}}}},
+                 quorate:wake(tree)),
+    ?assertMatch([_ | _], logged("define converted_by/0 in game_adapter")),
+    adapter([?DECLARED | ?EDITED]),
+    ?awaitMatch({ok, #{n := 500}}, quorate:call({tree, g}, get))
+end).
+
+a_skipped_state_is_copied(Config) -> on_node(Config, fun() ->
+    ok = sleep_through_release(?SAME, ?EDITED, true),
+    {ok, ok} = ct_trees:saved(g, {put, n, 6}),
+    cycle(),
+    ?assertMatch([#{n := 5}], copies()),
+    sleep(),
+    game(3, "#{}", [?HUNDREDFOLD]),
+    adapter(?SAME),
+    {ok, ok} = ct_trees:saved(g, {put, n, 7}),
+    ?assertMatch([#{n := 6}], copies()),
+    ok = quorate_tree:discard(tree, g),
+    ?assertEqual([], copies()),
+    quorate_server_findings:clear(<<"tree">>, skipped)
+end).
+
+a_copy_gives_way(Config) -> on_node(Config, fun() ->
+    Fill = fun(MiB) -> ct_trees:saved(g, {put, cache, <<0:(MiB bsl 20)/unit:8>>}) end,
+    game(1, "#{}", []),
+    adapter(?SAME),
+    create([?GAME]),
+    {ok, ok} = Fill(8),
+    sleep(),
+    game(2, "#{}", [?HUNDREDFOLD]),
+    adapter(?EDITED),
+    {ok, ok} = Fill(0),
+    ?assertEqual([{[g], unconverted}], ct_trees:aside()),
+    ?assertEqual({ok, ok}, Fill(57)),
+    ?assertMatch({[], [_ | _]}, {ct_trees:aside(), logged("too large to keep")}),
+    quorate_server_findings:clear(<<"tree">>, skipped)
+end).
+
+sleep_through_release(Before, After, Options) ->
+    ok = ct_trees:remove(),
+    game(1, "#{n => 5, cache => []}", []),
+    adapter(Before),
+    create([?GAME], #{tree => Options}),
+    sleep(),
+    game(2, "#{n => 0, cache => []}", [?HUNDREDFOLD]),
+    adapter(After).
+
+copies() ->
+    {ok, Value, _} = quorate:recover_state(tree),
+    {ok, States} = quorate_tree:decode(Value),
+    [State || #{status := unconverted, state := State} <- States].
 
 a_failed_conversion_logs_its_stack(Config) -> on_node(Config, fun() ->
     game(1, "secret", []),
@@ -215,6 +292,7 @@ hints(Hints) -> lists:sort([{Reason, Field} || #{reason := Reason, field := Fiel
 
 game(Vsn, First, Functions) ->
     ct_code:load(game, [lists:concat(["-vsn(", Vsn, ")."]), ["init(Arg) -> {ok, ", First, "}."],
+                        "handle_call({put, K, V}, _, S) -> {reply, ok, S#{K => V}}; "
                         "handle_call(get, _, S) -> {reply, S, S}." | Functions]).
 
 adapter(none) ->
