@@ -87,12 +87,10 @@ static bool is_too_early(const struct worker_row *row,
            (choice->origin == 0 || choice->origin != row->id);
 }
 
-/* A new tree may go to an old worker, which refuses it. It is then placed
- * like an existing one. */
 static bool is_durable_tree(const struct selector_choice *choice)
 {
-    return choice->sandbox != NULL &&
-           tree_spec_is_durable(choice->sandbox->spec);
+    return tree_spec_is_durable(choice->sandbox != NULL ? choice->sandbox->spec
+                                                        : choice->spec);
 }
 
 static bool is_avoided(const struct node *node, size_t i,
