@@ -115,8 +115,23 @@ replace(Id, Spec, Changes, #{spec := Before} = Stored, Store) ->
             ok = found(write(Spec, Changes, Stored, Store)),
             quorate_tree_durability:await(Id, true);
         {true, false} ->
-            ok = found(write(Spec, Changes, Stored, Store)),
-            quorate_tree_durability:await(Id, false)
+            ok = end_durability(Id, Store),
+            change(Id, stored(Id), Changes, Store)
+    end.
+
+%% Only the running tree can convert its state. This comes before the rest of the change, so that a
+%% refusal leaves everything as it was.
+end_durability(Id, Store) ->
+    Set = fun(Value) -> change_options(Id, fun(Old) -> Old#{durable => Value} end, Store) end,
+    _ = running(Id, quorate_deadline:in(?ADOPT_MS)),
+    ok = found(Set(false)),
+    case quorate_tree_durability:convert(Id) of
+        ok ->
+            ok;
+        Error ->
+            ok = found(Set(true)),
+            ok = found(quorate_tree_durability:await(Id, true)),
+            throw(Error)
     end.
 
 %% A leader of 0.8.0 can't compare specifications.

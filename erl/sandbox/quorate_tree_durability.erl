@@ -4,12 +4,14 @@
 %% {@link quorate_tree_change}.
 -module(quorate_tree_durability).
 
--export([check_owner/1, await/2]).
+-export([check_owner/1, await/2, convert/1]).
 -export([is_durable_here/1]).
 
 -define(WAIT_MS, 15000).
 -define(ASK_MS, 5000).
 -define(PAUSE_MS, 20).
+%% The latest format that 0.10.0 reads (quorate_tree_value).
+-define(PLAIN_FORMAT_MAX, 2).
 
 %% @doc A worker of an earlier release would ignore the option.
 -spec check_owner(quorate:any_id()) -> ok | {error, quorate:reason()}.
@@ -29,7 +31,16 @@ await(Id, IsDurable) ->
                         {error, Reason} -> {error, Reason}
                     end
             end,
-    quorate_deadline:retry(Check, repeatable, ?PAUSE_MS, quorate_deadline:in(?WAIT_MS)).
+    retry(Check).
+
+%% @doc Saves a tree that has just lost the option, and checks that 0.10.0 could start it.
+-spec convert(quorate:any_id()) -> ok | {error, quorate:reason()}.
+convert(Id) ->
+    Save = fun() -> quorate_checkpointer:now(Id, #{timeout => ?WAIT_MS}) end,
+    case await(Id, false) of
+        ok -> check_saved(retry(Save), Id);
+        {error, Reason} -> {error, Reason}
+    end.
 
 %% @doc Runs on the owner. Other nodes call this, so it must not change.
 -spec is_durable_here(quorate:id()) -> boolean() | unknown.
@@ -40,6 +51,28 @@ is_durable_here(Id) ->
     end.
 
 %% Internals
+
+retry(Call) -> quorate_deadline:retry(Call, repeatable, ?PAUSE_MS, quorate_deadline:in(?WAIT_MS)).
+
+%% A process that can no longer be carried keeps its last entry, and so the tree keeps its format.
+check_saved(ok, Id) ->
+    case quorate_client:recover_state(Id, ?WAIT_MS) of
+        {ok, Value, _} ->
+            case format(Value) of
+                Format when is_integer(Format), Format =< ?PLAIN_FORMAT_MAX -> ok;
+                _ -> {error, {badarg, {tree, needs_durable}}}
+            end;
+        {error, Reason} ->
+            {error, Reason}
+    end;
+check_saved(Error, _) ->
+    Error.
+
+%% An isolated tree may have atoms that this node must not create, so its value isn't decoded.
+format({'$quorate_tree', Format, _}) -> Format;
+format({'$quorate_isolated', <<131, 104, 3, 119, 13, "$quorate_tree", 97, Format, _/binary>>}) ->
+    Format;
+format(_) -> unknown.
 
 ask_owner(AnyId) ->
     case quorate_client:read(quorate, sandbox, [AnyId]) of
