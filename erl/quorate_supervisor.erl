@@ -14,34 +14,45 @@
 %% The start function gets the context of the sandbox as its last argument, unless the
 %% supervisor has `context => false' or the option `tree'.
 %%
+%% <b>Trees with names.</b> With `registry => quorate_tree' and `prefix => "room:"', a child whose
+%% first start argument is 7 is the durable tree "room:7", and registers the name
+%% `{via, quorate_tree, "room:7"}'. For other arguments or names, the function `key' gets the first
+%% start arguments, and returns the {@link quorate_tree:name()}. The child's pid is that of its
+%% name, and lasts through moves. `Quorate.Supervisor' describes the results, which apply here too.
+%%
 %% Without a majority the answer is `{error, no_quorum}', never an empty list.
 -module(quorate_supervisor).
 -compile({no_auto_import, [whereis/1]}).
 
 -export([child_spec/1, start_link/1]).
 -export([start_child/2, start_child/3, terminate_child/2, which_children/1, count_children/1]).
--export([child/2, whereis/2, sandbox_id/2]).
+-export([child_ids/1, child/2, whereis/2, sandbox_id/2]).
 -export([whereis_name/1, send/2]).
 -export([start_without_context/4]).
 
--export_type([name/0, child_id/0, options/0, child/0, reason/0]).
+-export_type([name/0, child_id/0, options/0, child/0, reason/0, start_result/0]).
 
 -type name() :: atom().
 -type child_id() :: term().
 -type options() :: [{atom(), term()}] | map().
 %% `name'; `max_restarts' and `max_seconds', the restart limit of each child;
-%% `extra_arguments', passed before those of a child; `context'; `await_start'; and the options of
+%% `extra_arguments', passed before those of a child; `context'; `await_start'; `registry',
+%% `prefix' and `key'; and the options of
 %% {@link quorate:create_sandbox/3}, except `app', `history', `patches' and `timers'.
 -type child() :: {child_id(), pid() | restarting | undefined, worker, dynamic}.
 -type reason() :: quorate:reason()
                 | {badarg, supervisor | no_id | {id, quorate_registry:bad_key()}}.
+-type start_result() :: {ok, pid()} | ignore
+                      | {error, {already_started, pid()} | already_present | reason() | term()}.
+%% Only with the option `registry' can it be `ignore', or the reason of the child's `init'.
 
 -define(LOOKUP_MS, 5000).
 -define(SANDBOX_OPTIONS,
         [resources, rf, mode, durability, profile, priority, timeout, conflict, checkpoint,
          restarts, sleep_after, placement, allow_move, store, budget, isolation, tree]).
+-define(NAMING_OPTIONS, [registry, prefix, key]).
 -define(OWN_OPTIONS, [name, strategy, max_children, max_restarts, max_seconds, extra_arguments,
-                      context, await_start]).
+                      context, await_start | ?NAMING_OPTIONS]).
 -define(RESTARTS_MAX, 3).
 -define(RESTARTS_PERIOD_S, 5).
 %% The most restarts that a sandbox may have. Supervisors accept any number, and a large one
@@ -61,7 +72,7 @@ start_link(Options) ->
         ok ->
             case to_map(Options) of
                 #{name := Name} = All when is_atom(Name), Name =/= undefined ->
-                    quorate_named_options:start_link(supervisor, Name, All);
+                    start_named(Name, All, quorate_supervisor_naming:new(All));
                 _ ->
                     {error, {badarg, name}}
             end;
@@ -70,22 +81,21 @@ start_link(Options) ->
     end.
 
 %% @equiv start_child(Supervisor, Spec, #{})
--spec start_child(name(), supervisor:child_spec()) ->
-          {ok, pid()} | {error, {already_started, pid()} | already_present | reason()}.
+-spec start_child(name(), supervisor:child_spec() | map()) -> start_result().
 start_child(Supervisor, Spec) -> start_child(Supervisor, Spec, #{}).
 
 %% @doc Starts a child on a worker, and waits until it runs. The options override those of
 %% the supervisor. `already_started' means that another child with this id runs;
 %% `already_present' that another child with this id starts, sleeps or has failed (see
 %% {@link child/2}). With `await_start => true' it waits for a child that is starting.
--spec start_child(name(), supervisor:child_spec(), options()) ->
-          {ok, pid()} | {error, {already_started, pid()} | already_present | reason()}.
+-spec start_child(name(), supervisor:child_spec() | map(), options()) -> start_result().
 start_child(Supervisor, Spec, Options) when is_atom(Supervisor) ->
     Given = to_map(Options),
-    case {id(Spec), check(maps:to_list(maps:without([name], Given)))} of
-        {{ok, Id}, ok} -> start_child(Supervisor, Id, Spec, Given);
-        {{error, Reason}, _} -> {error, {badarg, Reason}};
-        {_, {error, Reason}} -> {error, {badarg, Reason}}
+    case {quorate_supervisor_naming:find(Supervisor), id(Spec), check_for_child(Given)} of
+        {{ok, Naming}, _, ok} -> start_tree(Supervisor, Naming, Spec, Given);
+        {none, {ok, Id}, ok} -> start_child(Supervisor, Id, Spec, Given);
+        {none, {error, Reason}, _} -> {error, {badarg, Reason}};
+        {_, _, {error, Reason}} -> {error, {badarg, Reason}}
     end;
 start_child(_, _, _) ->
     {error, {badarg, supervisor}}.
@@ -93,12 +103,18 @@ start_child(_, _, _) ->
 %% @doc Stops a child, given by its id or its process, wherever it runs, and deletes it
 %% **with its state**.
 -spec terminate_child(name(), child_id() | pid()) -> ok | {error, reason()}.
-terminate_child(Supervisor, Pid) when is_pid(Pid) ->
+terminate_child(Supervisor, Child) ->
+    case quorate_supervisor_naming:find(Supervisor) of
+        {ok, Naming} -> quorate_supervisor_trees:terminate_child(Child, Naming);
+        none -> terminate_sandbox(Supervisor, Child)
+    end.
+
+terminate_sandbox(Supervisor, Pid) when is_pid(Pid) ->
     case sandboxes(Supervisor, #{worker => node(Pid)}) of
         {error, Reason} -> {error, Reason};
         Sandboxes -> stop([Id || #{id := Id, pid := P} <- Sandboxes, P =:= Pid])
     end;
-terminate_child(Supervisor, Id) ->
+terminate_sandbox(Supervisor, Id) ->
     case sandbox_id(Supervisor, Id) of
         {ok, SandboxId} -> stop([SandboxId]);
         {error, Reason} -> {error, Reason}
@@ -110,6 +126,12 @@ terminate_child(Supervisor, Id) ->
 %% read specifications.
 -spec which_children(name()) -> [child()] | {error, reason()}.
 which_children(Supervisor) ->
+    case quorate_supervisor_naming:find(Supervisor) of
+        {ok, Naming} -> quorate_supervisor_trees:which_children(Naming);
+        none -> list_sandboxes(Supervisor)
+    end.
+
+list_sandboxes(Supervisor) ->
     case sandboxes(Supervisor, #{}) of
         {error, Reason} ->
             {error, Reason};
@@ -119,6 +141,18 @@ which_children(Supervisor) ->
               process(Sandbox), worker, dynamic} || #{id := Id} = Sandbox <- Sandboxes]
     end.
 
+%% @doc Lists the ids of all children, and wakes none. With the option `registry' they are binaries:
+%% the ids of the sandboxes without the prefix.
+-spec child_ids(name()) -> [child_id()] | {error, reason()}.
+child_ids(Supervisor) ->
+    case quorate_supervisor_naming:find(Supervisor) of
+        {ok, Naming} -> quorate_supervisor_trees:child_ids(Naming);
+        none -> ids(list_sandboxes(Supervisor))
+    end.
+
+ids({error, Reason}) -> {error, Reason};
+ids(Children) -> [Id || {Id, _, _, _} <- Children].
+
 %% @doc Counts the children: `specs' and `workers' count all of them, `active' those with a
 %% process.
 -spec count_children(name()) ->
@@ -126,6 +160,12 @@ which_children(Supervisor) ->
             supervisors := non_neg_integer(), workers := non_neg_integer()}
         | {error, reason()}.
 count_children(Supervisor) ->
+    case quorate_supervisor_naming:find(Supervisor) of
+        {ok, Naming} -> quorate_supervisor_trees:count_children(Naming);
+        none -> count_sandboxes(Supervisor)
+    end.
+
+count_sandboxes(Supervisor) ->
     case sandboxes(Supervisor, #{}) of
         {error, Reason} ->
             {error, Reason};
@@ -155,7 +195,11 @@ whereis(Supervisor, Id) ->
 
 %% @doc Returns the id of a child's sandbox, for the functions of {@link quorate}.
 -spec sandbox_id(name(), child_id()) -> {ok, quorate:id()} | {error, reason()}.
-sandbox_id(Supervisor, Id) -> quorate_keys:child_sandbox(Supervisor, Id).
+sandbox_id(Supervisor, Id) ->
+    case quorate_supervisor_naming:find(Supervisor) of
+        {ok, Naming} -> quorate_supervisor_naming:sandbox_id(Id, Naming);
+        none -> quorate_keys:child_sandbox(Supervisor, Id)
+    end.
 
 %% @doc Returns the process of a child, for `{via, quorate_supervisor, {Supervisor, Id}}'.
 %% Every child has this name without being registered. It is looked up as
@@ -188,6 +232,20 @@ start_without_context(Module, Function, Args, _) -> apply(Module, Function, Args
 
 to_map(Options) -> quorate_input:options(Options).
 
+start_named(Name, Options, {ok, Naming}) ->
+    case quorate_named_options:start_link(supervisor, Name, Options) of
+        {ok, Pid} -> ok = quorate_supervisor_naming:publish(Name, Naming), {ok, Pid};
+        Failure -> Failure
+    end;
+start_named(_, _, {error, Mistake}) ->
+    {error, {badarg, Mistake}}.
+
+check_for_child(Given) ->
+    case maps:keys(maps:with(?NAMING_OPTIONS, Given)) of
+        [] -> check(maps:to_list(maps:without([name], Given)));
+        [Key | _] -> {error, {unknown_option, Key}}
+    end.
+
 check([]) -> ok;
 check([{Key, Value} | Rest]) ->
     case lists:member(Key, ?OWN_OPTIONS ++ ?SANDBOX_OPTIONS) of
@@ -207,6 +265,12 @@ is_option(max_seconds, Value) -> is_integer(Value) andalso Value > 0;
 is_option(extra_arguments, Value) -> is_list(Value);
 is_option(context, Value) -> is_boolean(Value);
 is_option(await_start, Value) -> is_boolean(Value);
+is_option(registry, {Name, ToId}) -> is_atom(Name) andalso is_function(ToId, 1);
+is_option(registry, Value) -> Value =:= quorate_tree;
+is_option(prefix, Value) when is_binary(Value); is_list(Value) ->
+    not lists:member(quorate_tree_names:id(Value), [error, {ok, <<>>}]);
+is_option(prefix, _) -> false;
+is_option(key, Value) -> is_function(Value);
 is_option(restarts, Value) -> is_map(Value);
 is_option(tree, false) -> true;
 is_option(tree, Value) -> element(1, quorate_tree_spec:user_options(Value)) =:= ok;
@@ -233,11 +297,28 @@ start_child(Supervisor, Id, Spec, Given) ->
         {_, _, {error, Reason}} -> {error, {badarg, Reason}}
     end.
 
+%% Listings find a child's key behind the supervisor's own `extra_arguments'.
+start_tree(_, _, _, #{extra_arguments := _}) ->
+    {error, {badarg, extra_arguments}};
+start_tree(_, _, _, #{tree := false}) ->
+    {error, {badarg, tree}};
+start_tree(Supervisor, Naming, Spec, Given) ->
+    case {quorate_named_options:options(supervisor, Supervisor),
+          quorate_spec:parse(with_restart(Spec))} of
+        {{ok, Own}, {ok, #{start := {_, _, Args}} = Child}} ->
+            Options = maps:merge(#{tree => #{durable => true}}, maps:merge(Own, Given)),
+            quorate_supervisor_trees:start_child(Args, start_with(Options, Child),
+                                                 sandbox_options(Options), Naming);
+        {{error, Reason}, _} -> {error, Reason};
+        {_, {error, Reason}} -> {error, {badarg, Reason}}
+    end.
+
 awaited(#{await_start := true}) -> [ended, unknown, pending];
 awaited(#{}) -> [ended, unknown].
 
 %% The default of all supervisors.
 with_restart(#{} = Spec) -> maps:merge(#{restart => permanent}, Spec);
+with_restart({_, _, _} = Start) -> with_restart(#{start => Start});
 with_restart(Spec) -> Spec.
 
 start_with(Options, #{start := {M, F, Args}} = Child) ->

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 defmodule Quorate.Case do
   @moduledoc """
-  An ExUnit case for code that uses `Quorate.Server`.
+  An ExUnit case for code that uses `Quorate.Server` or [trees](trees.md).
 
       defmodule Shop.CartTest do
         use Quorate.Case, async: true
@@ -26,9 +26,15 @@ defmodule Quorate.Case do
       and `await_tasks/1` raises if a projection fails.
     * `skip_pauses: true`: `await_tasks/1` repeats failed work at once, such as a job that `crash!/2`
       has interrupted.
+    * `delete_trees: true`: the trees that the test has created are deleted when it ends.
 
   The other options are those of `ExUnit.Case`. After `use MyApp.DataCase` or another case template,
   write `use Quorate.Case` without them. Plain sandboxes and names are not isolated.
+
+  For a tree, `sleep!/2`, `crash!/2` and `move!/2` take its `Quorate.Supervisor` and its id there, as
+  in `sleep!(Game.Rooms, 7)`, or `Quorate.Tree` and the id of its sandbox. They raise if a part of
+  the tree isn't carried. After `init`, its servers have the test that started it in `$callers`,
+  where Mox and Ecto's sandbox look. Tests share the ids of trees, so async tests need their own.
 
   Tests call the functions of this module without its name. A test module's own or imported
   function with the same name and arity wins. If the compiler doesn't find a function outside the
@@ -44,7 +50,7 @@ defmodule Quorate.Case do
 
     {own, options} =
       if Keyword.keyword?(options),
-        do: Keyword.split(options, [:clock | Keyword.keys(@flags)]),
+        do: Keyword.split(options, [:clock, :delete_trees | Keyword.keys(@flags)]),
         else: {[], options}
 
     imports = Quorate.Case.Imports.needed(__CALLER__, Quorate.Generated.helpers())
@@ -75,7 +81,13 @@ defmodule Quorate.Case do
     flags = for {key, name} <- @flags, flag?(key, Map.get(tags, key, options[key])), do: name
     clean_up = __isolate__(options[:clock], tags[:clock], flags)
     if :erlang.module_loaded(DBConnection), do: Quorate.Case.Finisher.start()
-    clean_up
+    scope = :quorate_server_table.scope()
+    deletes = flag?(:delete_trees, Map.get(tags, :delete_trees, options[:delete_trees]))
+
+    fn ->
+      if deletes, do: Enum.each(:quorate_test_trees.created_in(scope), &delete_quietly/1)
+      clean_up.()
+    end
   end
 
   @doc false
@@ -112,26 +124,27 @@ defmodule Quorate.Case do
   end
 
   @doc """
-  Kills the process of a server, and waits until it has been restarted from its saved state.
+  Kills a server or a tree, and waits until it has been restarted from its saved state.
 
   A running projection may finish first, and so may an Ecto query or transaction of a task, a job or
   a callback, for about three seconds. Killing it would close the test's connection to the database.
   """
   @spec crash!(module(), Quorate.Server.key()) :: :ok
   def crash!(module, key) do
-    id = Quorate.Server.id({module, key})
+    {kind, id} = target!(module, key)
     %{pid: pid} = running!(id)
-    :ok = :erpc.call(node(pid), :quorate_server_interrupt, :crash, [pid], 4 * @wait_ms)
+    killer = if kind == :tree, do: :quorate_test_trees, else: :quorate_server_interrupt
+    :ok = :erpc.call(node(pid), killer, :crash, [pid], 4 * @wait_ms)
     await(id, "restart", fn -> running!(id).pid != pid end)
   end
 
-  @doc "Puts a server to sleep, and waits until it sleeps. The next call loads its saved state."
+  @doc "Puts a server or a tree to sleep, and waits for that. The next call loads its saved state."
   @spec sleep!(module(), Quorate.Server.key()) :: :ok
   def sleep!(module, key) do
-    id = Quorate.Server.id({module, key})
+    {kind, id} = target!(module, key)
     %{epoch: epoch} = ok!(Quorate.sandbox(id), id)
-    # The cluster wakes a server at once if its timer is due by the real clock.
-    may_wake = :quorate_server_table.is_manual()
+    # The cluster wakes a server or a tree at once if its timer is due by the real clock.
+    may_wake = kind == :tree or :quorate_server_table.is_manual()
 
     await(id, "sleep", fn ->
       case ok!(Quorate.sandbox(id), id) do
@@ -143,10 +156,10 @@ defmodule Quorate.Case do
     end)
   end
 
-  @doc "Moves a server to another node, and returns that node. Raises without a second node."
+  @doc "Moves a server or a tree to another node, and returns that node. Raises if there is none."
   @spec move!(module(), Quorate.Server.key()) :: node()
   def move!(module, key) do
-    id = Quorate.Server.id({module, key})
+    {_kind, id} = target!(module, key)
     %{worker: from} = running!(id)
     workers = with {:error, _} = error <- Quorate.workers(), do: ok!(error, id)
     nodes = for %{name: node, up: true, serves: :all, standing: :open} <- workers, do: node
@@ -235,6 +248,15 @@ defmodule Quorate.Case do
     # A sleeping sandbox takes writes of its last epoch.
     ok!(Quorate.replicate_state(id, ok!(Quorate.sandbox(id), id).epoch, value), id)
     :ok
+  end
+
+  defp target!(module, key) do
+    if id = Quorate.Case.Trees.id(module, key) do
+      :ok = Quorate.Case.Trees.carried!(id)
+      {:tree, id}
+    else
+      {:server, Quorate.Server.id({module, key})}
+    end
   end
 
   defp explored?, do: :quorate_explore_hooks.is_explored(:quorate_server_table.scope())

@@ -22,6 +22,9 @@ defmodule Quorate.Options do
     strategy: "only :one_for_one is supported",
     max_children: "only :infinity is supported; :capacity limits the sandboxes of a worker",
     restarts: "expected a map %{max: n, period: ms}",
+    registry: "expected the name of a Quorate.Tree.Registry",
+    prefix: "expected a string such as \"room:\"",
+    key: "expected a function from a child's start argument to its key",
     context: "expected a boolean",
     tree: "expected a boolean, or the options of a tree, such as :children and :save_calls"
   }
@@ -108,6 +111,7 @@ defmodule Quorate.Options do
   # Raises the error for an option that :quorate_supervisor.start_link/1 refused.
   @spec explain(term()) :: no_return()
   def explain({:unknown_option, key}), do: unknown(key, @supervisor_hints)
+  def explain({key, remedy}), do: raise(ArgumentError, "#{inspect(key)}: #{remedy}")
 
   def explain(key) do
     hint = Map.get(@supervisor_hints, key, "invalid value")

@@ -34,6 +34,41 @@ defmodule Quorate.Supervisor do
 
   See [Migrating from Horde](migrating.md).
 
+  ## With a registry
+
+  With the option `:registry`, the children are [trees](trees.md) that have their names in that
+  `Quorate.Tree.Registry`. Start both on every node, the registry first:
+
+      {Quorate.Tree.Registry, keys: :unique, name: Game.Names, prefix: "room:"},
+      {Quorate.Supervisor, name: Game.Rooms, registry: Game.Names, tree: [durable: true]}
+
+  `start_child(Game.Rooms, {Game.Room, 7})` then starts the sandbox `"room:7"`, whose child id is
+  `"7"`. The `:id` in the specification is ignored.
+
+    * `:key` - a function that returns the key which a child registers. It gets the first argument
+      of the start function, or as many as it takes. By default the first argument is the key.
+    * `:prefix` - by default the registry's. All sandboxes whose ids begin with it are children,
+      however they were created. Pass it if the registry has none, because its keys or its
+      `:sandbox_id` give whole ids. `start_link/1` raises if it overlaps with another supervisor's.
+    * `:tree` - by default `[durable: true]`. An existing tree keeps its options until
+      `Quorate.change_sandbox/2`.
+
+  These rules then take precedence over the rest of this page:
+
+    * `start_child/3`, `{:already_started, pid}`, `which_children/1` and the registry's `lookup`
+      give one node the same pid for a child. It is a small local process that passes messages on,
+      and lasts until the child is deleted. Links and exit signals don't reach the child. A node that
+      runs short of processes ends those of sleeping children, unless they are monitored or linked.
+    * `start_child/3` waits for a child that is starting, and wakes a sleeping child. It returns
+      `{:error, {:id_taken, id, remedy}}` if the sandbox exists with another start module.
+    * If `init` refuses the first start, the caller gets its `{:error, reason}` or `:ignore`, and
+      nothing remains. A child stays if it has a saved state, if the call has timed out, or if the
+      worker lacks its start function.
+    * `terminate_child/2` takes the id, that pid, or the pid of any process of the tree.
+    * Listings wake no child, and sleeping children count as `:active`. If over 1,000 children
+      sleep, `which_children/1` starts no process for them, and lists `:undefined`. Prefer
+      `child_ids/1`.
+
   ## Differences from DynamicSupervisor and Horde
 
     * A child runs **once in the cluster**, on any of the workers, which needs the child's code.
@@ -180,7 +215,7 @@ defmodule Quorate.Supervisor do
   def start_link(options) do
     :ok = Options.check_name(options)
 
-    case :quorate_supervisor.start_link(options) do
+    case :quorate_supervisor.start_link(with_registry(options, options[:registry])) do
       {:error, {:badarg, what}} -> Options.explain(what)
       started -> started
     end
@@ -213,8 +248,7 @@ defmodule Quorate.Supervisor do
       iex> Quorate.Supervisor.start_child(MyApp.Users, %{start: {MyApp.Counter, :start_link, [0]}})
       {:error, {:badarg, :no_id}}
   """
-  @spec start_child(name(), spec(), Quorate.options()) ::
-          {:ok, pid()} | {:error, {:already_started, pid()} | :already_present | reason()}
+  @spec start_child(name(), spec(), Quorate.options()) :: :quorate_supervisor.start_result()
   def start_child(supervisor, spec, options \\ %{}) do
     options = Options.to_map(options)
 
@@ -239,6 +273,14 @@ defmodule Quorate.Supervisor do
   """
   @spec which_children(name()) :: [child()] | {:error, reason()}
   defdelegate which_children(supervisor), to: :quorate_supervisor
+
+  @doc """
+  Lists the ids of all children, and wakes none.
+
+  With the option `:registry` they are strings, even if the keys are integers.
+  """
+  @spec child_ids(name()) :: [child_id()] | {:error, reason()}
+  defdelegate child_ids(supervisor), to: :quorate_supervisor
 
   @doc "Counts the children; `:active` ones have a process."
   @spec count_children(name()) :: map() | {:error, reason()}
@@ -277,6 +319,21 @@ defmodule Quorate.Supervisor do
   @doc "Sends a message to a child, for `:via`; exits with `{:badarg, _}` if it does not run."
   @spec send({name(), child_id()}, term()) :: pid()
   defdelegate send(via, message), to: :quorate_supervisor
+
+  defp with_registry(options, registry)
+       when registry in [nil, :quorate_tree] or not is_atom(registry),
+       do: options
+
+  defp with_registry(options, registry) do
+    prefix =
+      options[:prefix] || Quorate.Tree.Registry.__prefix__(registry) ||
+        raise ArgumentError,
+              "start {Quorate.Tree.Registry, keys: :unique, name: #{inspect(registry)}, " <>
+                "prefix: \"room:\"} before this supervisor, with a prefix of your choice"
+
+    to_id = &Quorate.Tree.Registry.__sandbox_id__(registry, &1)
+    Keyword.merge(options, registry: {registry, to_id}, prefix: prefix)
+  end
 
   # The option :isolation may also be the supervisor's. Even a tree needs its id here.
   defp child(supervisor, spec, options)

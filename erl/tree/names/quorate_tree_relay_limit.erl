@@ -55,7 +55,7 @@ withdraw(UsedAt) ->
 -spec is_held() -> boolean().
 is_held() ->
     [{_, Watchers}, {_, Links}] = process_info(self(), [monitored_by, links]),
-    length(Watchers) > 1 orelse Links =/= [].
+    length(lists:usort(Watchers)) > 1 orelse Links =/= [].
 
 -spec init(map()) -> {ok, #state{}}.
 init(MaxLoad) ->

@@ -10,8 +10,12 @@ defmodule Quorate.Tree.Registry do
 
       def join(room), do: GenServer.call({:via, Registry, {Game.Rooms, room}}, :join)
 
-  The key is the id of the tree's sandbox, unless you pass `:sandbox_id` to `start_link/1`. Within
-  its own tree a key is as local as before, and so are all keys of a `:duplicate` registry.
+  The key is the id of the tree's sandbox, unless you pass `:prefix` or `:sandbox_id` to
+  `start_link/1`. Within its own tree a key is as local as before, and so are all keys of a
+  `:duplicate` registry. `Quorate.Supervisor` starts, stops and lists such trees.
+
+  Only its tree can register a key. In tests, `config :quorate, local_keys: true` also allows that
+  to a process outside of all sandboxes, which this node then finds in place of the tree.
 
   ## From outside the tree
 
@@ -50,7 +54,7 @@ defmodule Quorate.Tree.Registry do
   ## Other functions
 
   The other functions of `Registry` exist here too, but see only the processes of this node.
-  `Quorate.sandboxes/1` lists the trees of the cluster.
+  `Quorate.Supervisor.child_ids/1` lists the trees of the cluster.
 
   With `:isolation`, and in `Quorate.Tree.check/3`, all keys are the tree's own. An isolated server
   doesn't get its caller's pid.
@@ -64,7 +68,10 @@ defmodule Quorate.Tree.Registry do
     do: %{Registry.child_spec(options) | start: {__MODULE__, :start_link, [options]}}
 
   @doc """
-  Starts a `Registry`, with one further option.
+  Starts a `Registry`, with two further options.
+
+  `:prefix` is put before each id, so that the key `7` belongs to the sandbox `"room:7"`. Two
+  registries with different prefixes can use the same keys.
 
   `:sandbox_id` is a function that returns the id of the sandbox to which a key belongs, or `nil`
   for a key that belongs to no tree and stays local.
@@ -74,16 +81,35 @@ defmodule Quorate.Tree.Registry do
   """
   @spec start_link(keyword()) :: {:ok, pid()} | {:error, term()}
   def start_link(options) do
-    case Keyword.pop(options, :sandbox_id) do
-      {nil, others} ->
-        Registry.start_link(others)
+    {own, others} = Keyword.split(options, [:sandbox_id, :prefix])
+    meta = own_meta(own[:sandbox_id], own[:prefix])
+    Registry.start_link(Keyword.update(others, :meta, meta, &(meta ++ &1)))
+  end
 
-      {to_id, others} when is_function(to_id, 1) ->
-        meta = [{__MODULE__, to_id} | Keyword.get(others, :meta, [])]
-        Registry.start_link(Keyword.put(others, :meta, meta))
+  @doc false
+  @spec __prefix__(atom()) :: String.t() | nil
+  def __prefix__(registry) do
+    case Process.whereis(registry) && Registry.meta(registry, :quorate_prefix) do
+      {:ok, prefix} -> prefix
+      _ -> nil
+    end
+  end
 
-      {other, _} ->
-        raise ArgumentError, ":sandbox_id is a function that takes a key, got: #{inspect(other)}"
+  @doc false
+  @spec __sandbox_id__(atom(), Registry.key()) :: term()
+  def __sandbox_id__(registry, key) do
+    case Registry.meta(registry, __MODULE__) do
+      {:ok, to_id} -> to_id.(key)
+      :error -> key
+    end
+  end
+
+  @doc "As `Registry.keys/2`. For a pid from `lookup/2` it returns the key that was looked up."
+  @spec keys(Registry.registry(), pid()) :: [Registry.key()]
+  def keys(registry, pid) do
+    case :quorate_tree_name_table.address(pid) do
+      {:ok, {_id, {:key, ^registry, key}}} -> [key]
+      _ -> Registry.keys(registry, pid)
     end
   end
 
@@ -177,6 +203,28 @@ defmodule Quorate.Tree.Registry do
     end
   end
 
+  defp own_meta(to_id, _) when to_id != nil and not is_function(to_id, 1),
+    do: raise(ArgumentError, ":sandbox_id is a function that takes a key, got: #{inspect(to_id)}")
+
+  defp own_meta(nil, nil), do: []
+  defp own_meta(to_id, nil), do: [{__MODULE__, to_id}]
+  defp own_meta(nil, prefix), do: own_meta(&Function.identity/1, prefix)
+
+  defp own_meta(to_id, prefix) when is_binary(prefix),
+    do: [{__MODULE__, &with_prefix(prefix, to_id.(&1))}, {:quorate_prefix, prefix}]
+
+  defp own_meta(_, prefix),
+    do: raise(ArgumentError, ":prefix is a string, got: #{inspect(prefix)}")
+
+  defp with_prefix(_prefix, nil), do: nil
+
+  defp with_prefix(prefix, id) do
+    case :quorate_tree_names.id(id) do
+      {:ok, text} -> prefix <> text
+      :error -> id
+    end
+  end
+
   defp run({module, function, args}, entries), do: apply(module, function, [entries | args])
   defp run(callback, entries), do: callback.(entries)
 
@@ -192,6 +240,13 @@ defmodule Quorate.Tree.Registry do
   end
 
   defp place(registry, key) do
+    case :quorate_tree_local_keys.holder({:key, registry, key}) do
+      :none -> place_of_tree(registry, key)
+      _pid -> :own
+    end
+  end
+
+  defp place_of_tree(registry, key) do
     case :quorate_tree_names.surroundings() do
       :none -> by_id(registry, key, nil)
       {:sandbox, own} -> if private?(registry), do: :own, else: by_id(registry, key, own)
@@ -252,11 +307,17 @@ defmodule Quorate.Tree.Registry do
 
   defp own!(:own, _, _), do: :ok
 
-  defp own!({:other, id}, registry, key) do
+  defp own!({:other, id}, registry, key),
+    do: if(:quorate_tree_local_keys.may_register(), do: :ok, else: outside!(id, registry, key))
+
+  @spec outside!(binary(), atom(), term()) :: no_return()
+  defp outside!(id, registry, key) do
     raise ArgumentError,
-          "start this process with Quorate.ensure_sandbox(#{inspect(id)}, spec, tree: true): " <>
+          "start this process with Quorate.Supervisor.start_child/2, or with " <>
+            "Quorate.ensure_sandbox(#{inspect(id)}, spec, tree: [durable: true]): " <>
             "only that tree can register the key #{inspect(key)} of #{inspect(registry)}. If " <>
-            "the sandbox has another id, see :sandbox_id in Quorate.Tree.Registry.start_link/1"
+            "the sandbox has another id, see :sandbox_id in Quorate.Tree.Registry.start_link/1. " <>
+            "If a test starts it, add `config :quorate, local_keys: true` to config/test.exs"
   end
 
   defp warn_of_listing(registry, function) do
@@ -266,7 +327,8 @@ defmodule Quorate.Tree.Registry do
 
       :logger.warning(
         "quorate: Registry.#{function} of #{inspect(registry)} sees only the trees that are " <>
-          "awake on this node; Quorate.sandboxes(prefix: ...) lists those of the cluster"
+          "awake on this node; Quorate.Supervisor.child_ids/1 and " <>
+          "Quorate.sandboxes(prefix: ...) list those of the cluster"
       )
     end
 

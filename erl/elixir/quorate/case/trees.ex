@@ -1,0 +1,49 @@
+# SPDX-License-Identifier: Apache-2.0
+defmodule Quorate.Case.Trees do
+  @moduledoc false
+  # What the helpers of Quorate.Case do differently for a tree.
+
+  # The hints of `Quorate.Tree.info/1` that name something which a restore leaves out.
+  @left_out ~w(absent_process callback_module generator heir hidden_timeouts left_out registry_key
+               timer_for_other timer_module too_large too_many untracked_timer)a
+
+  @doc "Returns the sandbox that a helper's arguments name, or `nil` if they name a server."
+  @spec id(atom(), term()) :: binary() | nil
+  def id(Quorate.Tree, id), do: to_string(id)
+
+  def id(supervisor, child) do
+    with {:ok, naming} <- :quorate_supervisor_naming.find(supervisor),
+         {:ok, id} <- :quorate_supervisor_naming.sandbox_id(child, naming) do
+      id
+    else
+      :none -> nil
+      {:error, _} -> raise ArgumentError, "expected the id of a child, got: #{inspect(child)}"
+    end
+  end
+
+  @doc "Raises unless all of the tree is carried."
+  @spec carried!(binary()) :: :ok
+  def carried!(id) do
+    case Quorate.Tree.info(id) do
+      {:ok, info} ->
+        left_out = Enum.filter(Map.get(info, :hints, []), &(&1.reason in @left_out))
+        report!(id, info.not_carried ++ left_out)
+
+      {:error, :not_found} ->
+        raise "tree #{id} doesn't exist; start it with Quorate.Supervisor.start_child/2, " <>
+                "since a process that the test starts itself is no tree"
+
+      {:error, reason} ->
+        raise "tree #{id}: #{inspect(reason)}"
+    end
+  end
+
+  defp report!(_id, []), do: :ok
+
+  defp report!(id, problems) do
+    lines =
+      for it <- problems, do: "\n  #{inspect(it.module)}, #{inspect(it.field)}: #{it.remedy}"
+
+    raise "tree #{id} is not carried whole:#{lines}"
+  end
+end

@@ -1,0 +1,265 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc The functions of a supervisor with the option `registry'. The pid of a child is the relay of
+%% its key (quorate_tree_relay), which is also what a lookup returns.
+-module(quorate_supervisor_trees).
+
+-export([start_child/4, terminate_child/2, which_children/1, child_ids/1, count_children/1]).
+%% Other nodes call this.
+-export([sandbox_of/1]).
+
+-type naming() :: quorate_supervisor_naming:naming().
+
+%% A relay lasts as long as its tree, so with more sleepers a listing starts none for them.
+-define(SLEEPERS_MAX, 1000).
+-define(PAGE, 5000).
+-define(EXIT_MS, 5000).
+
+%% @doc `Args' are the child's own start arguments, without `extra_arguments'.
+-spec start_child(Args :: [term()], quorate_spec:child(), SandboxOptions :: map(), naming()) ->
+          {ok, pid()} | ignore | {error, term()}.
+start_child(Args, Child, Options, Naming) ->
+    case quorate_supervisor_naming:address(Args, Naming) of
+        {ok, {_, Target} = Address} ->
+            case quorate_tree_local_keys:holder(Target) of
+                none -> create(Address, Child, Options, Naming, quorate_deadline:now_ms());
+                Pid -> {error, {already_started, Pid}}
+            end;
+        {error, Mistake} ->
+            {error, {badarg, Mistake}}
+    end.
+
+-spec terminate_child(pid() | term(), naming()) -> ok | {error, term()}.
+terminate_child(Pid, Naming) when is_pid(Pid) ->
+    case ask_sandbox_of(Pid) of
+        {ok, Id} ->
+            case quorate_supervisor_naming:child_id(Id, Naming) of
+                {ok, _} -> stop(Id, [Pid]);
+                error -> {error, not_found}
+            end;
+        {error, Reason} ->
+            {error, Reason}
+    end;
+terminate_child(ChildId, Naming) ->
+    case quorate_supervisor_naming:sandbox_id(ChildId, Naming) of
+        {ok, Id} -> stop(Id, []);
+        {error, Reason} -> {error, Reason}
+    end.
+
+-spec which_children(naming()) -> [quorate_supervisor:child()] | {error, quorate:reason()}.
+which_children(Naming) ->
+    with_children(Naming, fun(Children) ->
+        Sleepers = length([Id || {Id, sleeping} <- Children]),
+        describe(Children, without_relays(Sleepers, Naming), Naming, [])
+    end).
+
+-spec child_ids(naming()) -> [binary()] | {error, quorate:reason()}.
+child_ids(Naming) ->
+    with_children(Naming, fun(Children) -> [child_id(Id, Naming) || {Id, _} <- Children] end).
+
+-spec count_children(naming()) -> map() | {error, quorate:reason()}.
+count_children(Naming) ->
+    with_children(Naming, fun(Children) ->
+        #{specs => length(Children), workers => length(Children), supervisors => 0,
+          active => length([Id || {Id, Status} <- Children, Status =/= failed])}
+    end).
+
+%% @doc Returns the sandbox that a local process stands for, or belongs to.
+-spec sandbox_of(pid()) -> {ok, quorate:id()} | {error, not_found}.
+sandbox_of(Pid) ->
+    case {process_info(Pid, group_leader), quorate_tree_name_table:address(Pid)} of
+        {undefined, _} ->
+            {error, not_found};
+        {_, {ok, {Id, _}}} ->
+            {ok, Id};
+        {{_, Leader}, error} ->
+            case quorate_node_table:context(Leader) of
+                {ok, Id, _} -> {ok, Id};
+                error -> {error, not_found}
+            end
+    end.
+
+%% Internals: starts
+
+create({Id, _} = Address, #{start := {Module, _, _}} = Child, Options, Naming, Began) ->
+    Create = fun(Spec) -> quorate_creation:create(Id, Spec, Options, [ended, unknown, pending]) end,
+    case created(quorate_first_start:create(Child, Create), Address, Module, Naming) of
+        deleted ->
+            case quorate_deadline:left(Began + quorate_client:timeout(Options)) of
+                0 -> {error, timeout};
+                _ -> create(Address, Child, Options, Naming, Began)
+            end;
+        {exists, {error, Reason}} ->
+            {error, Reason};
+        {exists, {ok, Pid}} ->
+            ok = quorate_ensured_rules:check(Id, Options),
+            {error, {already_started, Pid}};
+        Result ->
+            Result
+    end.
+
+created({ok, _}, Address, Module, _) ->
+    _ = confirm(Address, Module), % a child may finish at once
+    relay(Address);
+created({refused, ignore}, _, _, _) ->
+    ignore;
+created({refused, Reason}, _, _, _) ->
+    {error, Reason};
+created({error, {already_exists, #{status := {failed, Reason}}}}, _, _, _) ->
+    {error, {start_failed, Reason}};
+created({error, {already_exists, _}}, {Id, _}, Module, Naming) ->
+    existing(quorate_supervisor_naming:stored(Id, Naming), Id, Module);
+created({error, Reason}, _, _, _) ->
+    {error, Reason}.
+
+existing({ok, Module, Address}, _, Module) ->
+    case confirm(Address, Module) of
+        ok -> {exists, relay(Address)};
+        Failure -> Failure
+    end;
+existing({error, not_found}, _, _) ->
+    deleted;
+existing({error, Reason}, _, _) ->
+    {error, Reason};
+existing(_, Id, _) ->
+    {error, {id_taken, Id, <<"that sandbox has another start module, or is no tree; give each kind "
+                             "of process its own supervisor and prefix, or replace the "
+                             "specification with change_sandbox">>}}.
+
+%% The lookup also replaces a relay that is about to exit with an earlier tree of this id.
+confirm({Id, _} = Address, Module) ->
+    case look_up(Address) of
+        absent ->
+            case quorate:sandbox(Id) of
+                {ok, #{status := running}} -> warn_of_key(Id, Module);
+                _ -> deleted
+            end;
+        Result ->
+            Result
+    end.
+
+look_up({Id, Target}) ->
+    try quorate_tree_names:lookup(Id, Target) of
+        [_] -> ok;
+        [] -> absent
+    catch
+        exit:{Reason, {quorate_tree, _, _}} -> {error, Reason}
+    end.
+
+warn_of_key(Id, Module) ->
+    case quorate_log:is_first({?MODULE, key, Module}) of
+        true ->
+            logger:warning("quorate: no process of tree ~ts has the key that its supervisor "
+                           "expects, so calls to the pid from start_child exit with noproc; give "
+                           "the supervisor the option key", [quorate_log:text(Id)]);
+        false ->
+            ok
+    end.
+
+%% The name spares later listings the read of the specification.
+relay({Id, _} = Address) ->
+    case quorate_tree_names:relay(Address) of
+        {ok, _} ->
+            Relay = quorate_tree_names:lasting_relay(Address),
+            _ = quorate_tree_name_table:register({?MODULE, Id}, Relay),
+            {ok, Relay};
+        {error, Reason} ->
+            {error, Reason}
+    end.
+
+known_relay(Id) -> quorate_tree_name_table:holder({?MODULE, Id}).
+
+%% Internals: stops
+
+ask_sandbox_of(Pid) when node(Pid) =:= node() ->
+    sandbox_of(Pid);
+ask_sandbox_of(Pid) ->
+    case quorate_name_client:ask_its_node(Pid, {?MODULE, sandbox_of, [Pid]}) of
+        {ok, Result} -> Result;
+        undefined -> {error, unsupported};
+        _ -> {error, timeout}
+    end.
+
+stop(Id, Given) ->
+    Pids = lists:usort([known_relay(Id) | Given]),
+    case quorate:stop_sandbox(Id) of
+        ok -> lists:foreach(fun await_exit/1, Pids);
+        {error, Reason} -> {error, Reason}
+    end.
+
+%% As in OTP, the pid is dead when `terminate_child' returns. The lookup shows the relay that its
+%% tree is gone, unless somebody has started it again already.
+await_exit(Pid) ->
+    case [Pid || {ok, Address} <- [quorate_tree_name_table:address(Pid)],
+                 look_up(Address) =:= absent] of
+        [Relay] ->
+            Ref = erlang:monitor(process, Relay),
+            receive {'DOWN', Ref, _, _, _} -> true
+            after ?EXIT_MS -> erlang:demonitor(Ref, [flush])
+            end;
+        [] ->
+            true
+    end.
+
+%% Internals: listings
+
+%% Each page has its own timeout, since there may be millions of sleepers.
+with_children(Naming, Fun) ->
+    Options = #{prefix => quorate_supervisor_naming:prefix(Naming), limit => ?PAGE,
+                consistency => linearizable},
+    Pages = quorate_pagination:new(fun quorate_client:sandboxes/1, id, Options),
+    Add = fun(Page, Children) -> lists:foldl(fun add_child/2, Children, Page) end,
+    case quorate_pagination:fold(Add, [], Pages) of
+        {error, Reason} -> {error, Reason};
+        Reversed -> Fun(lists:reverse(Reversed))
+    end.
+
+add_child(#{status := stopping}, Children) -> Children;
+add_child(#{status := {failed, ended_in_deployment}}, Children) -> Children;
+add_child(#{id := Id, status := {failed, _}}, Children) -> [{Id, failed} | Children];
+add_child(#{id := Id, status := Status}, Children) -> [{Id, Status} | Children].
+
+%% Returns the statuses of the children that get no new relay.
+without_relays(Sleepers, _) when Sleepers =< ?SLEEPERS_MAX ->
+    [failed];
+without_relays(Sleepers, Naming) ->
+    Prefix = quorate_supervisor_naming:prefix(Naming),
+    ok = case quorate_log:is_first({?MODULE, sleepers, Prefix}) of
+             true ->
+                 logger:warning("quorate: ~b children with the prefix ~ts sleep, so which_children "
+                                "lists them without pids; use child_ids, and call them by name",
+                                [Sleepers, quorate_log:text(Prefix)]);
+             false ->
+                 ok
+         end,
+    [failed, sleeping].
+
+describe([], _, _, Done) ->
+    lists:reverse(Done);
+describe([{Id, Status} | Rest], Without, Naming, Done) ->
+    case process(Id, not lists:member(Status, Without), Naming) of
+        {ok, Pid} ->
+            describe(Rest, Without, Naming, [{child_id(Id, Naming), Pid, worker, dynamic} | Done]);
+        {error, not_found} ->
+            describe(Rest, Without, Naming, Done);
+        {error, Reason} ->
+            {error, Reason}
+    end.
+
+process(Id, MayStart, Naming) ->
+    case quorate_tree_name_table:address(known_relay(Id)) of
+        {ok, Address} ->
+            {ok, quorate_tree_names:lasting_relay(Address)};
+        error when MayStart ->
+            case quorate_supervisor_naming:stored(Id, Naming) of
+                {ok, _, Address} -> relay(Address);
+                not_a_tree -> {ok, undefined};
+                {error, Reason} -> {error, Reason}
+            end;
+        error ->
+            {ok, undefined}
+    end.
+
+child_id(Id, Naming) ->
+    {ok, ChildId} = quorate_supervisor_naming:child_id(Id, Naming),
+    ChildId.

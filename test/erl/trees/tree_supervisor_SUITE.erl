@@ -1,0 +1,189 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% A supervisor with the option `registry', on three nodes. The suite is also the room's module.
+-module(tree_supervisor_SUITE).
+-include_lib("common_test/include/ct.hrl").
+-include_lib("stdlib/include/assert.hrl").
+-include("quorate_test.hrl").
+-compile([export_all, nowarn_export_all]).
+
+-import(quorate_ct, [on/2]).
+
+-define(WAIT_MS, 60000).
+-define(SHARED, [1, 2, 3]).
+
+suite() -> [{timetrap, {seconds, 240}}].
+
+all() ->
+    [a_refusal_reaches_each_caller, a_saved_state_survives_a_refusal, a_timeout_deletes_nothing,
+     many_sleepers_get_no_relays, three_nodes_through_a_rolling_restart].
+
+init_per_suite(Given) ->
+    Config = ct_cluster:start(quorate_ct:start(tree_supervisor), [], Given),
+    true = ct_backup:await_version(?config(client, Config), ?config(members, Config)),
+    [{workers, [worker(Name, Config) || Name <- ["a", "b", "c"]]} | Config].
+
+end_per_suite(Config) -> ct_cluster:stop(Config).
+
+a_refusal_reaches_each_caller(Config) ->
+    Reason = {too_long_for_the_log, binary:copy(<<"x">>, 5000)},
+    on(first(Config), fun() ->
+        Requests = [erpc:send_request(Node, ?MODULE, open, [banned, {stop, Reason}])
+                    || #{node := Node} <- ?config(workers, Config), _ <- [1, 2]],
+        [?assertEqual({error, Reason}, erpc:receive_response(Each)) || Each <- Requests],
+        ?assertEqual({error, not_found}, quorate:sandbox("room:banned"))
+    end).
+
+a_saved_state_survives_a_refusal(Config) ->
+    Nodes = [Node || #{node := Node} <- ?config(workers, Config)],
+    Set = fun(Result) -> erpc:multicall(Nodes, persistent_term, put, [?MODULE, Result]) end,
+    on(first(Config), fun() ->
+        {ok, Pid} = open(saved, configured),
+        1 = add(Pid),
+        true = ct_releases:sleep("room:saved"),
+        _ = Set({stop, closed}),
+        ?assertMatch({error, {start_failed, closed}}, open(saved, configured)),
+        _ = Set({ok, 0}),
+        _ = quorate:retry_sandbox("room:saved"),
+        ?awaitMatch({ok, #{status := running}}, quorate:sandbox("room:saved")),
+        ?assertEqual(2, add(Pid)),
+        ok = quorate_supervisor:terminate_child(rooms, saved)
+    end).
+
+a_timeout_deletes_nothing(Config) -> on(first(Config), fun() ->
+    Spec = {?MODULE, start_link, [slow, {ask, self()}]},
+    ?assertEqual({error, timeout}, quorate_supervisor:start_child(rooms, Spec, #{timeout => 2000})),
+    [receive {starting, Pid} -> Pid ! {result, Result} after ?WAIT_MS -> error(deleted) end
+     || Result <- [{stop, late}, {ok, 41}]],
+    ?assertEqual(42, add({via, quorate_tree, "room:slow"})),
+    ok = quorate_supervisor:terminate_child(rooms, slow)
+end).
+
+many_sleepers_get_no_relays(Config) ->
+    Ids = lists:sort([integer_to_binary(N) || N <- lists:seq(1, 1001)]),
+    each(Ids, Config, fun(Id) ->
+        {ok, _} = quorate:ensure_sandbox(id(Id), {?MODULE, start_link, [Id, {ok, 0}]},
+                                         #{tree => true, timeout => ?WAIT_MS}),
+        true = ct_releases:sleep(id(Id))
+    end),
+    on(first(Config), fun() ->
+        ?awaitMatch([], relays()),
+        ?assertEqual(Ids, quorate_supervisor:child_ids(rooms)),
+        ?assertEqual([{Id, undefined, worker, dynamic} || Id <- Ids],
+                     quorate_supervisor:which_children(rooms)),
+        ?assertEqual([], relays())
+    end),
+    each(Ids, Config, fun(Id) -> ok = quorate_supervisor:terminate_child(rooms, Id) end).
+
+three_nodes_through_a_rolling_restart(Config) ->
+    Replace = fun(Name, {[{Old, _} = Leaving | Others], Count}) ->
+                      New = start_user(worker(Name, Config)),
+                      ok = on(Old, fun take_rooms/0),
+                      Rounds = stop_user(Leaving),
+                      ok = on(Old, fun() -> application:stop(quorate) end),
+                      ok = quorate_ct:kill_node(?config(context, Config), Old),
+                      {Others ++ [New], Count + Rounds}
+              end,
+    First = lists:map(fun start_user/1, ?config(workers, Config)),
+    {Users, Earlier} = lists:foldl(Replace, {First, 0}, ["d", "e", "f"]),
+    Total = Earlier + lists:sum(lists:map(fun stop_user/1, Users)),
+    [Lister, Closer, _] = Workers = [Worker || {Worker, _} <- Users],
+    [_, _, _] = Children = on(Lister, fun() -> quorate_supervisor:which_children(rooms) end),
+    on(Closer, fun() ->
+        [?assertEqual({Total + 1, ok}, add_and_close(Pid)) || {_, Pid, _, _} <- Children],
+        ?assertEqual([], quorate_supervisor:child_ids(rooms))
+    end),
+    [on(Worker, fun() -> ?awaitMatch({[], []}, {relays(), tree_processes()}) end)
+     || Worker <- Workers].
+
+%% The room
+
+start_link(Id, Init) -> gen_server:start_link({via, quorate_tree, id(Id)}, ?MODULE, Init, []).
+
+init(configured) -> persistent_term:get(?MODULE, {ok, 0});
+init({ask, Pid}) -> Pid ! {starting, self()}, receive {result, Result} -> Result end;
+init(Result) -> Result.
+
+handle_call(add, _, Count) -> {reply, Count + 1, Count + 1}.
+
+%% A user keeps opening the shared rooms, and opens and closes a room of its own.
+
+start_user(Worker) ->
+    Use = fun() -> use([{Id, pid(open(Id, {ok, 0}))} || Id <- ?SHARED], 1) end,
+    Run = fun() ->
+                  Result = try Use() catch Class:Reason:Stack -> {Class, Reason, Stack} end,
+                  receive {result, From} -> From ! {self(), Result} end
+          end,
+    {Worker, on(Worker, fun() -> spawn(Run) end)}.
+
+stop_user({Worker, User}) ->
+    {ok, Rounds} = on(Worker, fun() ->
+        User ! stop,
+        User ! {result, self()},
+        receive {User, Result} -> Result end
+    end),
+    Rounds.
+
+use(Shared, Round) ->
+    Children = quorate_supervisor:which_children(rooms),
+    [begin
+         ?assertEqual({error, {already_started, Pid}}, open(Id, {ok, 0})),
+         ?assertEqual(Pid, quorate_tree:whereis_name(id(Id))),
+         ?assertMatch({_, Pid, _, _}, lists:keyfind(integer_to_binary(Id), 1, Children)),
+         add(Pid)
+     end || {Id, Pid} <- Shared],
+    ?assertEqual({error, banned}, open(node(), {stop, banned})),
+    {ok, Own} = open(node(), {ok, 0}),
+    ?assertEqual({1, ok}, add_and_close(Own)),
+    ?assertNot(is_process_alive(Own)),
+    receive stop -> {ok, Round} after 0 -> use(Shared, Round + 1) end.
+
+%% Helpers
+
+id(Id) ->
+    {ok, Text} = quorate_tree_names:id(Id),
+    <<"room:", Text/binary>>.
+
+open(Id, Init) -> quorate_supervisor:start_child(rooms, {?MODULE, start_link, [Id, Init]}).
+
+pid({ok, Pid}) -> Pid;
+pid({error, {already_started, Pid}}) -> Pid.
+
+add(Room) -> gen_server:call(Room, add, ?WAIT_MS).
+
+add_and_close(Pid) ->
+    Count = add(Pid),
+    {Count, quorate_supervisor:terminate_child(rooms, Pid)}.
+
+take_rooms() ->
+    Node = node(),
+    [?awaitMatch({ok, #{worker := Node}}, quorate:move_sandbox(id(Id), Node)) || Id <- ?SHARED],
+    ok.
+
+relays() ->
+    [Pid || Pid <- processes(), quorate_tree_name_table:address(Pid) =/= error].
+
+tree_processes() ->
+    [Pid || Pid <- processes(), {Module, _, _} <- [proc_lib:translate_initial_call(Pid)],
+            lists:member(Module, [?MODULE, quorate_tree_wrapper, quorate_sandbox])].
+
+%% Fifty at a time.
+each(Ids, Config, Fun) ->
+    Batches = maps:groups_from_list(fun(Id) -> binary_to_integer(Id) div 50 end, Ids),
+    [on(first(Config), fun() ->
+         Requests = [erpc:send_request(node(), fun() -> Fun(Id) end) || Id <- Batch],
+         lists:foreach(fun erpc:receive_response/1, Requests)
+     end) || Batch <- maps:values(Batches)].
+
+first(Config) -> hd(?config(workers, Config)).
+
+worker(Name, Config) ->
+    [Member | _] = Members = ?config(members, Config),
+    Worker = quorate_ct:worker(?config(context, Config), Name, Members,
+                               #{cpu => 4000, memory => 4096, sandboxes => 1000}),
+    _ = quorate_ct:await_worker(?config(client, Config), Member, Worker),
+    true = on(Worker, fun() ->
+        {ok, Pid} = quorate_supervisor:start_link(#{name => rooms, registry => quorate_tree,
+                                                    prefix => "room:", timeout => ?WAIT_MS}),
+        unlink(Pid)
+    end),
+    Worker.
