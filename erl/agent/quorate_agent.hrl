@@ -34,10 +34,11 @@
          restarts :: quorate_restarts:restarts(),
          turn_timer :: reference() | undefined,        % runs unless `restarts' is idle
          unsent :: {node(), [term(), ...]} | undefined, % reports of starts, newest first
-         asleep = [] :: [term()],                      % of servers that have ended themselves
+         %% Reports that wait for a member, or for the timer: the latest of each ownership, and
+         %% those of servers that have ended themselves.
+         postponed = #{} :: #{{quorate:id(), quorate:epoch()} => quorate_sandbox_table:report(),
+                              asleep => {asleep, [term(), ...]}},
          is_flush_due = false :: boolean(),            % a timer runs for these two
-         %% The latest report of each ownership, while no member is attached.
-         postponed = #{} :: #{{quorate:id(), quorate:epoch()} => quorate_sandbox_table:report()},
          leave_until :: integer() | undefined,         % undefined: this node doesn't leave
          leave_timer :: reference() | undefined,       % runs until the rest is killed
          drain :: pid() | undefined,                   % quorate_node_drain, while it runs

@@ -164,7 +164,7 @@ effect({kill_all, Why}, State) ->
     ok = quorate_name_cache:clear(),
     #state{table = Table} = State1 = quorate_agent_ends:end_leased(Why, State),
     ok = quorate_routes:clear(),
-    outlived(quorate_sandbox_table:size(Table), State1#state{asleep = [], postponed = #{}});
+    outlived(quorate_sandbox_table:size(Table), State1#state{postponed = #{}});
 effect({attached, Member, Members}, #state{waiting = Waiting} = State) ->
     ok = quorate_node_table:put_members([Member | lists:delete(Member, Members)]),
     ok = quorate_agent_config:attached(),
@@ -172,7 +172,7 @@ effect({attached, Member, Members}, #state{waiting = Waiting} = State) ->
     ok = record_lease(Member, State#state.lease),
     ok = quorate_name_cache:attached(quorate_lease:id(State#state.lease)),
     Member =:= local orelse logger:info("quorate: attached to ~ts", [Member], progress(Waiting)),
-    Reported = quorate_agent_reports:attached(State#state{waiting = []}),
+    Reported = quorate_agent_reports:flush_all(State#state{waiting = []}),
     quorate_agent_reports:offer(quorate_agent_reports:tell_serves(Reported));
 effect({members, Member, Members}, State) ->
     ok = quorate_node_table:put_members([Member | lists:delete(Member, Members)]),

@@ -8,7 +8,7 @@
 
 -export([say/4, report/2, restarted/2, flush/1, confirm/3, stale/2, tell_running/3, serve/2,
          tell_serves/1, tell_asked/4, answer/2, offer/1, put_child/1]).
--export([started_soon/2, asleep/2, flush_all/1, attached/1]).
+-export([started_soon/2, asleep/2, flush_all/1]).
 
 %% How long a report waits for others.
 -define(SOON_MS, 1).
@@ -42,11 +42,6 @@ postpone({Kind, {Id, Epoch, _}} = Report, #state{lease = Lease, postponed = Post
 postpone(_, State) ->
     State.
 
-%% @doc Sends the reports that have waited for a member.
--spec attached(#state{}) -> #state{}.
-attached(#state{postponed = Postponed} = State) ->
-    flush_all(lists:foldl(fun report/2, State#state{postponed = #{}}, maps:values(Postponed))).
-
 %% @doc Keeps the report of a start with `bulk' for the next message. A message costs both nodes
 %% about as much as the start.
 -spec restarted(term(), #state{}) -> #state{}.
@@ -72,13 +67,20 @@ started_soon(Body, State) -> flush_soon(restarted(Body, State)).
 %% @doc Reports a server that has ended itself. No order asks for this report again, and an attach
 %% that is under way lists the server. So the report waits for a member.
 -spec asleep(term(), #state{}) -> #state{}.
-asleep(Body, #state{asleep = Bodies} = State) -> flush_soon(State#state{asleep = [Body | Bodies]}).
+asleep(Body, #state{postponed = Postponed} = State) ->
+    {asleep, Bodies} = maps:get(asleep, Postponed, {asleep, []}),
+    flush_soon(State#state{postponed = Postponed#{asleep => {asleep, [Body | Bodies]}}}).
 
+%% @doc Sends all reports that wait, if there is a member. A server's sleep follows its start.
 -spec flush_all(#state{}) -> #state{}.
-flush_all(#state{asleep = Bodies, lease = Lease} = State) ->
-    case Bodies =/= [] andalso quorate_lease:member(Lease) =/= undefined of
-        true -> report({asleep, Bodies}, State#state{asleep = []});
-        false -> flush(State)
+flush_all(#state{postponed = Postponed, lease = Lease} = State) ->
+    case map_size(Postponed) > 0 andalso quorate_lease:member(Lease) =/= undefined of
+        true ->
+            Reports = maps:values(maps:remove(asleep, Postponed))
+                ++ [Sleeps || #{asleep := Sleeps} <- [Postponed]],
+            lists:foldl(fun report/2, State#state{postponed = #{}}, Reports);
+        false ->
+            flush(State)
     end.
 
 flush_soon(#state{is_flush_due = IsDue} = State) ->
