@@ -41,7 +41,7 @@ may_go(IsWorking, Server) ->
 is_idle(false, #server{batch = none, effects = []}) ->
     %% The user's code sets this key to say that it has unfinished work.
     get('$quorate_busy') =/= true % see quorate_callers
-        andalso process_info(self(), message_queue_len) =:= {message_queue_len, 0};
+        andalso quorate_tree_mailbox:count() =:= 0;
 is_idle(_, _) ->
     false.
 

@@ -9,7 +9,7 @@
 -export([install/2, send_function/2, send_call/3, event/1, name/2]).
 -export([children/2, has_ids/1, request_id/1, request_of/3, is_transient/3, start_child/3]).
 -export([send_system/2, send_stop/2, fail_call/2, call_event/1]).
--export([message/1, is_mail/1, has_mail/0, call_function/0]).
+-export([message/1, is_mail/1, call_function/0]).
 -export([is_users/1, own_wrapper/0, is_task_of/2, words/1, counters/1]).
 -export([loop_pattern/0, loop/1, cancel_timeout/3]).
 -export([machine/2, timeouts/2, set_timeouts/4, await_timeout/1]).
@@ -253,15 +253,6 @@ message(_) -> other.
 is_mail({'$gen_call', _, _}) -> false;
 is_mail({system, _, _}) -> false;
 is_mail(_) -> true.
-
-%% @doc Returns whether the calling process has mail. A long queue is taken to have some.
--spec has_mail() -> boolean().
-has_mail() ->
-    case process_info(self(), message_queue_len) of
-        {_, 0} -> false;
-        {_, Count} when Count > 16 -> true;
-        _ -> lists:any(fun is_mail/1, element(2, process_info(self(), messages)))
-    end.
 
 %% @doc Returns the function that monitors a server during a call.
 -spec call_function() -> mfa().

@@ -56,10 +56,20 @@ await_tasks(#tree{root = #proc{saved = none}} = Tree) ->
     Tree;
 await_tasks(Tree) ->
     Until = quorate_deadline:in(?TASKS_MS),
-    _ = [receive {'DOWN', Ref, _, _, _} -> ok after quorate_deadline:left(Until) -> ok end
-         || #proc{kind = task, rule = carry, pid = Pid} <- quorate_tree_walk:procs(Tree),
-            Ref <- [erlang:monitor(process, Pid)]],
+    Late = [Module || #proc{kind = task, rule = carry, pid = Pid, module = Module}
+                          <- quorate_tree_walk:procs(Tree), not ends_by(Until, Pid)],
+    lists:foreach(fun log_late_task/1, lists:usort(Late)),
     Tree.
+
+ends_by(Until, Pid) ->
+    Ref = erlang:monitor(process, Pid),
+    receive {'DOWN', Ref, _, _, _} -> true after quorate_deadline:left(Until) -> false end.
+
+log_late_task(Module) ->
+    logger:warning("quorate: tree ~ts gets its saved states while a task of ~0tp still runs after "
+                   "~b ms, so that task can overwrite them; do its work in init, or give it the "
+                   "rule fresh if it changes no state",
+                   [quorate_tree_host:name(quorate_tree_host:own()), Module, ?TASKS_MS]).
 
 of_init(#proc{origin = request} = Proc) -> Proc#proc{origin = init};
 of_init(Proc) -> Proc.

@@ -106,7 +106,7 @@ keep(Own) ->
     ok.
 
 event(done, #own{handling = {Kind, _}} = Own) ->
-    Own#own{handling = {Kind, quorate_tree_otp:has_mail()}};
+    Own#own{handling = {Kind, quorate_tree_mailbox:may_have(fun quorate_tree_otp:is_mail/1)}};
 event(done, Own) ->
     Own;
 event(call, Own) ->
