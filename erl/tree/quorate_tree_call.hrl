@@ -20,5 +20,8 @@
          until = 0 :: quorate_deadline:deadline(),
          order = 0 :: non_neg_integer(),           % of its arrival
          next_job = 0 :: non_neg_integer(),        % the first job whose result is new enough for it
+         began = 0 :: integer(),                   % the stamp of its delivery
+         is_deferred = false :: boolean(),         % its callback has returned without a reply
+         is_abandoned = false :: boolean(),        % its caller has stopped waiting
          %% Until then it delays a handover.
          awaited = always :: quorate_deadline:deadline() | always}).

@@ -13,11 +13,15 @@
 %%     '-----------the write ends, and all get their replies--------- writing <------'
 %% '''
 %%
+%% In a durable tree a call leaves its group when its reply is deferred. Once it has that reply, it
+%% joins the next group as a call that has ended.
+%%
 %% No snapshot begins during a write, so a checkpoint never gets an older state than a write that
 %% began before it (quorate_writer).
 -module(quorate_tree_control).
 
 -export([new/0, step/3, wake_at/1, active/1, unsaved/1, is_behind/2, is_running/1, is_at_rest/1]).
+-export([is_saving/1]).
 
 -export_type([control/0, event/0, effect/0, job/0, cause/0]).
 
@@ -38,7 +42,7 @@
         %% With the results of the calls to that process.
       | {crashed, child | linked, [{reference(), result()}]} | restarted | changed
       | {job, outcome() | {saved, Problems :: list(), Checkpoint :: term()} | roll_back}
-      | {suspend, gen_server:from()} | resume | deadline
+      | {suspend, gen_server:from()} | resume | deadline | {deferred, reference()}
       | {abandoned, quorate_tree_relay_protocol:mail_id()} % its caller has stopped waiting
         %% The tree is about to be killed, or the wrapper to exit. Any write has ended.
       | {ending | leaving, Reason :: term(), written() | none}
@@ -69,6 +73,7 @@
          tree = up :: up | {down, Resets :: done()},
          waiting = [] :: [#call{}],                % the newest first
          active = #{} :: #{reference() => #call{}},
+         answered = [] :: [{reference(), result()}], % deferred, and active until they can join
          must_retry = false :: boolean(),          % some waiting calls may be able to begin
          requests = 0 :: non_neg_integer(),
          jobs = 0 :: non_neg_integer(),            % the number of the latest job
@@ -90,6 +95,8 @@
 -define(DRAIN_MS, 5000).
 -define(FINAL_MS, 10000).
 -define(LOOK_MS, 100).
+%% For a deferred reply whose caller has an unknown timeout.
+-define(DEFERRED_MS, 3600000).
 
 %% Each call runs these several times.
 -compile({inline, [emit/2, ask/2, wake/2, join/3, is_for_a_child/1, running_until/2]}).
@@ -112,8 +119,9 @@ active(#control{active = Active}) -> Active.
 
 %% @doc Returns the saved calls that have ended and wait for their snapshot, the last first.
 -spec unsaved(control()) -> done().
-unsaved(#control{phase = {_, _, Done}}) -> Done;
-unsaved(#control{}) -> [].
+unsaved(#control{phase = Phase, answered = Answered, active = Active}) ->
+    [{Call, Result} || {Ref, Result} <- Answered, #{Ref := Call} <- [Active]]
+        ++ [Each || {_, _, Done} <- [Phase], Each <- Done].
 
 %% @doc Returns whether a relayed message would overtake one that may have the same sender.
 -spec is_behind(#call{}, control()) -> boolean().
@@ -129,6 +137,10 @@ is_behind(#call{relayed = #relayed{id = {Relay, Number}, sender = Sender}}, Stat
 -spec is_running(control()) -> boolean().
 is_running(#control{mode = Mode}) -> Mode =:= running.
 
+%% @doc Returns whether saved calls, a snapshot or a write are under way.
+-spec is_saving(control()) -> boolean().
+is_saving(#control{phase = Phase}) -> Phase =/= idle.
+
 -spec is_at_rest(control()) -> boolean().
 is_at_rest(#control{phase = idle, mode = running, update = none, wake_at = never}) -> true;
 is_at_rest(#control{}) -> false.
@@ -142,6 +154,16 @@ event({answer, Question, Answer}, Now, #control{questions = Count} = State) when
     answer(Question, Answer, Now, State#control{questions = Count - 1});
 event({ended, Ref, Result}, _, State) ->
     ended({Ref, Result}, State);
+event({deferred, Ref}, Now, #control{active = Active, phase = Phase} = State) ->
+    case Active of
+        #{Ref := #call{is_saved = true, is_deferred = false} = Call} ->
+            {Running, Done} = members(Phase),
+            Deferred = Call#call{is_deferred = true, until = deferred_until(Call, Now)},
+            State#control{active = Active#{Ref := Deferred}, phase = group(Running - 1, Done),
+                          must_retry = true};
+        #{} ->
+            State
+    end;
 event({crashed, _, Results}, Now, State) ->
     child_lost(crashed, Now, lists:foldl(fun ended/2, emit({count, crashed}, State), Results));
 event(restarted, Now, State) ->
@@ -171,7 +193,7 @@ event(resume, _, State) ->
     end_drain(running, State);
 event({abandoned, Id}, Now, #control{waiting = Waiting, active = Active} = State) ->
     Expire = fun(#call{relayed = #relayed{id = Own}} = Call, At) when Own =:= Id ->
-                     Call#call{until = min(At, Call#call.until)};
+                     Call#call{until = min(At, Call#call.until), is_abandoned = true};
                 (Call, _) ->
                      Call
              end,
@@ -188,7 +210,7 @@ event({leaving, Reason, Outcome}, _, #control{waiting = Waiting, tree = Tree} = 
     reply_all(Waiting, retry, abandon(Reason, written(Outcome, Left))).
 
 answer({deliver, Call, _}, {ok, Ref, Pid, Stamp}, Now, #control{active = Active} = State) ->
-    Delivered = Call#call{process = Pid, until = running_until(Call, Now)},
+    Delivered = Call#call{process = Pid, began = Stamp, until = running_until(Call, Now)},
     join(Call, Stamp, State#control{active = Active#{Ref => Delivered}});
 answer({deliver, Call, _}, {done, Reply}, _, State) ->
     emit({reply, Call, {ok, Reply}}, State);
@@ -239,8 +261,22 @@ running_until(#call{request = {run, _}, ms = Ms}, Now) -> Now + Ms;
 running_until(#call{is_saved = true, until = Until}, _) -> Until + ?GRACE_MS;
 running_until(#call{until = Until}, _) -> Until.
 
+deferred_until(#call{relayed = #relayed{}, is_abandoned = false}, Now) -> Now + ?DEFERRED_MS;
+deferred_until(#call{request = {root, _}}, Now) -> Now + ?DEFERRED_MS;
+deferred_until(#call{until = Until}, _) -> Until.
+
+%% From here on rule 3 covers it again, also for a crash that the wrapper has yet to hear of.
+rejoin({Ref, Result}, #control{active = Active} = State) when is_map_key(Ref, Active) ->
+    Call = (map_get(Ref, Active))#call{is_deferred = false},
+    ended({Ref, Result}, join(Call, Call#call.began, State#control{active = Active#{Ref := Call}}));
+rejoin(_, State) ->
+    State. % it has failed meanwhile
+
 ended(_, #control{tree = {down, _}} = State) ->
     State; % the rollback fails it
+ended({Ref, {ok, _}} = Reply, #control{active = Active, answered = Answered} = State)
+  when (map_get(Ref, Active))#call.is_deferred ->
+    State#control{answered = [Reply | Answered]};
 ended({Ref, Result}, #control{active = Active, phase = Phase} = Before) ->
     {#call{is_saved = IsSaved} = Call, Rest} = maps:take(Ref, Active),
     State = emit({forget, Ref}, Before#control{active = Rest}),
@@ -248,7 +284,7 @@ ended({Ref, Result}, #control{active = Active, phase = Phase} = Before) ->
         {ok, _} when IsSaved ->
             {Running, Done} = members(Phase),
             State#control{phase = group(Running - 1, [{Call, Result} | Done])};
-        {error, Reason} when IsSaved ->
+        {error, Reason} when IsSaved, not Call#call.is_deferred ->
             Cause = {Call, Reason},
             roll_back(Cause, emit({count, failure(Cause)}, emit({reply, Call, Result}, State)));
         _ ->
@@ -282,7 +318,8 @@ done(_) -> [].
 child_lost(_, _, #control{tree = {down, _}} = State) ->
     State;
 %% The waiting calls need an update that has seen this restart.
-child_lost(_, Now, #control{unsaved_since = none, waiting = Waiting, jobs = Jobs} = State) ->
+child_lost(_, Now, #control{unsaved_since = none, waiting = Waiting, jobs = Jobs} = Before) ->
+    State = fail_deferred(Before),
     ok = assert_nothing_unsaved(State), % rule 3
     Delayed = [case is_for_a_child(Call) of
                    true -> Call#call{next_job = Jobs + 1};
@@ -292,6 +329,12 @@ child_lost(_, Now, #control{unsaved_since = none, waiting = Waiting, jobs = Jobs
 child_lost(Cause, _, State) ->
     roll_back(Cause, State).
 
+%% A task could otherwise acknowledge what the restart has undone.
+fail_deferred(#control{active = Active} = State) ->
+    lists:foldl(fun ended/2, State,
+                [{Ref, {error, {ended, restarted}}}
+                 || {Ref, #call{is_deferred = true}} <- maps:to_list(Active)]).
+
 assert_nothing_unsaved(#control{active = Active, phase = Phase}) ->
     [] = [Call || #call{is_saved = true} = Call <- maps:values(Active) ++ done(Phase),
                   is_for_a_child(Call)],
@@ -299,7 +342,7 @@ assert_nothing_unsaved(#control{active = Active, phase = Phase}) ->
 
 %% Only the exit of the wrapper tells the plain callers of the root that no reply will come.
 roll_back(Cause, #control{tree = up, active = Active} = State) ->
-    Then = case of_kind(root, maps:values(Active)) of
+    Then = case [Call || #call{is_saved = false} = Call <- of_kind(root, maps:values(Active))] of
                [] -> restart;
                _ -> leave
            end,
@@ -341,6 +384,10 @@ advance(_, #control{questions = Count, tree = Tree} = State) when Count > 0; Tre
     State;
 advance(Now, #control{wake_at = At} = State) when Now >= At ->
     advance(Now, expire(Now, State));
+advance(Now, #control{answered = [_ | _] = Answered, phase = Phase, mode = Mode} = State)
+  when Phase =:= idle orelse element(1, Phase) =:= open orelse element(1, Phase) =:= closing,
+       Mode =:= running orelse element(1, Mode) =:= draining, not State#control.must_retry ->
+    advance(Now, lists:foldr(fun rejoin/2, State#control{answered = []}, Answered));
 advance(Now, #control{must_retry = true, waiting = Waiting} = State) ->
     Emptied = State#control{must_retry = false, waiting = []},
     advance(Now, lists:foldr(fun try_call/2, Emptied, Waiting));

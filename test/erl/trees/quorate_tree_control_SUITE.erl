@@ -1,7 +1,8 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% Drives the decisions of a tree's wrapper with random events, in virtual time. The tree is a
 %% model: each call adds its number to one child when it is delivered, and to another when it ends.
-%% SEED and RUNS choose the events.
+%% A snapshot may have the first half of a call whose reply is deferred, but then an acknowledgement
+%% needs both. SEED and RUNS choose the events.
 -module(quorate_tree_control_SUITE).
 -include_lib("stdlib/include/assert.hrl").
 -include("../../../erl/tree/quorate_tree_call.hrl").
@@ -17,8 +18,8 @@ random_events(_) ->
     [Seed, Runs] = [list_to_integer(os:getenv(Name, Default))
                     || {Name, Default} <- [{"SEED", "1"}, {"RUNS", "300"}]],
     Seen = lists:umerge([run({Seed, Run, 0}) || Run <- lists:seq(1, Runs)]),
-    ?assertEqual([], [acknowledge, acknowledged, discard, has_callers, interrupt, kill, leaving,
-                      reset, restart, roll_back, thaw] -- Seen).
+    ?assertEqual([], [acknowledge, acknowledged, acknowledged_later, discard, has_callers,
+                      interrupt, kill, leaving, reset, restart, roll_back, thaw] -- Seen).
 
 run(Seed) ->
     rand:seed(exsss, Seed),
@@ -26,11 +27,12 @@ run(Seed) ->
     %% A tree or a snapshot is a list of {Number, Child}, for saved calls only.
     New = #{control => quorate_tree_control:new(), now => 0, next => 1, tree => [], kept => [],
             stored => [], acknowledged => [], callers => #{}, running => #{}, job => none,
-            read => none, write => none, is_frozen => false, is_whole => true, suspenders => 0},
+            read => none, write => none, is_frozen => false, is_whole => true, suspenders => 0,
+            deferred => [], answered => []},
     try
         Last = lists:foldl(fun(_, World) -> check(happen(pick(events(World)), World)) end, New,
                            lists:seq(1, ?EVENTS)),
-        come_to_rest(step(resume, Last), 1000),
+        come_to_rest(serve_others(step(resume, Last), 1000), 1000),
         lists:usort([name(Each) || Each <- get(log)])
     catch
         Class:Reason:Stack ->
@@ -49,16 +51,24 @@ pick(List) -> lists:nth(rand:uniform(length(List)), List).
 %% What must hold
 
 check(#{now := Now, callers := Callers, acknowledged := Numbers, stored := Stored} = World) ->
-    ?assertEqual([], Numbers -- [Number || {Number, _} <- Stored], "acknowledged, but not stored"),
+    ?assertEqual([], (Numbers ++ Numbers) -- [Number || {Number, _} <- Stored],
+                 "acknowledged, but not stored"),
     %% A write has its own timeout.
     Late = [Number || {Number, {Until, IsSaved}} <- maps:to_list(Callers), Until < Now,
                       not IsSaved orelse map_get(write, World) =:= none],
     ?assertEqual([], Late, "no reply by the deadline"),
     World.
 
-assert_no_half_call(Snapshot) ->
-    Numbers = [Number || {Number, _} <- Snapshot],
+assert_no_half_call(Snapshot, #{deferred := Deferred}) ->
+    Numbers = [Number || {Number, _} <- Snapshot, not lists:member(Number, Deferred)],
     ?assertEqual(2 * length(lists:usort(Numbers)), length(Numbers), "half a call").
+
+%% No other caller waits for a deferred reply.
+serve_others(#{deferred := Deferred, answered := Answered} = World, Left) when Left > 0 ->
+    case progress(World) -- [{ends, Number} || Number <- Deferred] of
+        [] -> ?assertEqual([], maps:keys(map_get(callers, World)) -- (Deferred -- Answered)), World;
+        Events -> serve_others(check(happen(pick(Events), World)), Left - 1)
+    end.
 
 %% Without faults, no caller has to wait for a timeout.
 come_to_rest(#{control := Control, callers := Callers} = World, Left) when Left > 0 ->
@@ -75,8 +85,13 @@ come_to_rest(#{control := Control, callers := Callers} = World, Left) when Left 
 
 %% Events
 
-progress(#{running := Running, job := Job, write := Write, is_frozen := IsFrozen}) ->
-    [{ends, Number} || not IsFrozen, Number <- maps:keys(Running)]
+%% A task can reply while the tree is frozen.
+progress(#{running := Running, job := Job, write := Write, is_frozen := IsFrozen} = World) ->
+    #{deferred := Deferred, answered := Answered} = World,
+    [{ends, Number} || Number <- maps:keys(Running) -- Answered,
+                       not IsFrozen orelse lists:member(Number, Deferred)]
+        ++ [{defers, Number} || {Number, #call{request = {call, _, _}, is_saved = true}}
+                                    <- maps:to_list(maps:without(Deferred, Running))]
         ++ [{job, ok} || Job =/= none] ++ [{write, ok, true} || Write =/= none].
 
 events(#{control := Control} = World) ->
@@ -90,7 +105,7 @@ events(#{control := Control} = World) ->
 
 other_requests() ->
     [suspend, changed, {request, checkpoint, false}, {request, info, false},
-     {request, {call, nobody, add}, true}, {request, {root, get}, false},
+     {request, {call, nobody, add}, true}, {request, {root, get}, pick([true, false])},
      {request, pick([{reset, token, a}, {discard, a}]), true}].
 
 faults(#{running := Running, job := Job, write := Write}) ->
@@ -104,8 +119,11 @@ happen({request, Request, IsSaved}, #{next := Number, now := Now, callers := Cal
     Caller = {Now + Ms, IsSaved orelse Request =:= checkpoint},
     step({request, #call{from = Number, request = Request, is_saved = IsSaved, ms = Ms}},
          World#{next := Number + 1, callers := Callers#{Number => Caller}});
-happen({ends, Number}, #{running := Running} = World) ->
-    step({ended, Number, {ok, Number}}, add_half(map_get(Number, Running), World));
+happen({ends, Number}, #{running := Running, answered := Answered} = World) ->
+    step({ended, Number, {ok, Number}},
+         add_half(map_get(Number, Running), World#{answered := [Number | Answered]}));
+happen({defers, Number}, #{deferred := Deferred} = World) ->
+    step({deferred, Number}, World#{deferred := [Number | Deferred]});
 happen({fails, Number}, World) ->
     step({ended, Number, {error, {ended, bug}}}, World);
 %% That child alone returns to the last snapshot.
@@ -185,7 +203,10 @@ answer({deliver, #call{from = Number, is_saved = IsSaved} = Call, _},
 answer({discard, _}, World) -> {pick([{ok, ok}, {error, no_child}]), World};
 answer({reset, _, _}, World) -> {pick([changed, {ok, ok}, {error, no_child}]), World};
 answer(has_callers, #{is_frozen := true} = World) -> {pick([true, false]), World};
-answer({roll_back, _, restart}, World) -> {ok, end_tree(World)};
+answer({roll_back, Cause, restart}, #{deferred := Deferred} = World) ->
+    ?assertEqual([], [Number || {#call{from = Number}, timeout} <- [Cause],
+                                lists:member(Number, Deferred)], "a deferred reply rolls back"),
+    {ok, end_tree(World)};
 answer(restart, World) -> {ok, end_tree(World)}.
 
 end_tree(#{write := Write, kept := Kept} = World) ->
@@ -198,14 +219,20 @@ effect({reply, #call{from = Number, is_saved = IsSaved}, Result}, #{callers := C
     ?assert(is_map_key(Number, Callers), "a second reply"),
     #{acknowledged := Numbers} = World = Before#{callers := maps:remove(Number, Callers)},
     case Result of
-        {ok, Number} when IsSaved -> log(acknowledged), World#{acknowledged := [Number | Numbers]};
-        _ -> World
+        {ok, Number} when IsSaved ->
+            log(case lists:member(Number, map_get(deferred, World)) of
+                    true -> acknowledged_later;
+                    false -> acknowledged
+                end),
+            World#{acknowledged := [Number | Numbers]};
+        _ ->
+            World
     end;
 effect({start, Job, _}, #{job := none, is_frozen := false, tree := Tree} = World) ->
     ?assert(name(Job) =:= update orelse map_get(write, World) =:= none),
     World#{job := {name(Job), Tree}};
 effect(keep_snapshot, #{read := Snapshot} = World) ->
-    assert_no_half_call(Snapshot),
+    assert_no_half_call(Snapshot, World),
     World#{kept := Snapshot, read := none};
 effect({write, _}, #{write := none, kept := Kept} = World) ->
     World#{write := Kept};
