@@ -35,7 +35,8 @@
                  | idle | {mailbox, Length :: non_neg_integer()} | {firing, Key :: binary()}
                  | {outbox, outbox_request()}
                  | {time, quorate_clock:kind(), UnixMs :: integer()}
-                 | {tree, crashed | call_failed | root_exited | {code_change_skipped, binary()}
+                 | {tree, changed | crashed | call_failed | root_exited
+                          | {code_change_skipped, binary()}
                           | {has_work, boolean()}
                           | {binary(), binary(), binary(), quorate_node_table:wake()}}
                  | {had_outage, quorate:epoch()} | {loading, boolean()}
@@ -147,13 +148,15 @@ is_message(Word, _) when is_atom(Word) ->
 is_message({keep, Run, Name}, _) -> ?IS_COUNT(Run) andalso is_binary(Name);
 is_message({kept, What, Run}, _) -> lists:member(What, [read, close]) andalso ?IS_COUNT(Run);
 is_message({mailbox, Length}, _) -> ?IS_COUNT(Length);
+is_message({tree, {_, _, _, {awake, At}} = Summary}, Tail) when is_integer(At) ->
+    is_message({tree, setelement(4, Summary, At)}, Tail);
 is_message({tree, {NotCarried, SetAside, LeftOut, Wake}}, _) ->
     ?IS_NAME(NotCarried) andalso ?IS_NAME(SetAside) andalso ?IS_NAME(LeftOut)
         andalso (Wake =:= never orelse Wake =:= awake
                  orelse is_integer(Wake) andalso Wake > 0 andalso Wake < 1 bsl 62);
 is_message({tree, {code_change_skipped, Text}}, _) -> ?IS_NAME(Text);
 is_message({tree, {has_work, HasWork}}, _) -> is_boolean(HasWork);
-is_message({tree, Event}, _) -> lists:member(Event, [crashed, call_failed, root_exited]);
+is_message({tree, Event}, _) -> lists:member(Event, [crashed, call_failed, root_exited, changed]);
 is_message({firing, Key}, _) -> is_binary(Key);
 is_message({failed, Kind}, _) -> lists:member(Kind, [failed_calls, failed_checkpoints, no_code]);
 %% Names the keys, so that their atoms exist before such a frame is decoded.

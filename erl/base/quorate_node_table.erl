@@ -68,7 +68,7 @@
 -opaque counters() :: atomics:atomics_ref().
 
 %% When a tree has to run again. `awake': it only sleeps on request.
--type wake() :: pos_integer() | never | awake.
+-type wake() :: pos_integer() | never | awake | {awake, pos_integer()}.
 -type tree() :: carried | not_carried | root_exited.
 -type row() :: #{id := quorate:id(), epoch := quorate:epoch(), leader := pid(),
                  sandbox := pid()}.
@@ -499,7 +499,12 @@ put_tree(Id, Status) ->
 put_wake(Id, Wake) ->
     case counters(Id) of
         {ok, Counters} ->
-            atomics:put(Counters, ?WAKE, maps:get(Wake, #{never => 0, awake => -1}, Wake));
+            atomics:put(Counters, ?WAKE, case Wake of
+                                             never -> 0;
+                                             awake -> -1;
+                                             {awake, At} -> -1 - At;
+                                             At -> At
+                                         end);
         error -> ok
     end.
 
@@ -507,8 +512,12 @@ put_wake(Id, Wake) ->
 wake(Id) ->
     case counters(Id) of
         {ok, Counters} ->
-            Number = atomics:get(Counters, ?WAKE),
-            maps:get(Number, #{0 => never, -1 => awake}, Number);
+            case atomics:get(Counters, ?WAKE) of
+                0 -> never;
+                -1 -> awake;
+                Number when Number < 0 -> {awake, -1 - Number};
+                At -> At
+            end;
         error ->
             never
     end.

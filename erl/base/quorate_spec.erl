@@ -24,7 +24,7 @@
 %% when it gives up. For a `transient' child that would be a normal end, which deletes the
 %% state. `is_untyped': the specification has neither `type' nor `restart'; see {@link adapt/2}.
 -type restart() :: permanent | transient | temporary | unless_stopped.
--type checkpoint() :: #{interval := pos_integer(),
+-type checkpoint() :: #{interval := pos_integer(), pause => pos_integer(),
                         callback := {module(), atom()} | get_state}.
 -type restarts() :: {Max :: non_neg_integer(), PeriodMs :: pos_integer()}.
 -type reason() :: {bad_spec, term()}.

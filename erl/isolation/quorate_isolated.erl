@@ -333,10 +333,10 @@ frame({reply, Number, Decoded, Simpler}, Frame, #proxy{calls = Before} = Proxy) 
         {{_, Tag}, _} when ?IS_OWN(Tag) ->
             broken(<<"unexpected frame">>, Proxy);
         {From, Calls} ->
-            ok = quorate_remote:reply(From, case term(Decoded, Simpler, Frame, Proxy) of
-                                                {ok, Reply} -> reply(Reply, Proxy);
-                                                {error, Why} -> {error, {unsafe_reply, Why}}
-                                            end),
+            ok = answer(From, case term(Decoded, Simpler, Frame, Proxy) of
+                                  {ok, Reply} -> reply(Reply, Proxy);
+                                  {error, Why} -> {error, {unsafe_reply, Why}}
+                              end),
             end_turn(Proxy#proxy{calls = Calls});
         error ->
             pace(Frame, ?FRAME_US, Proxy)
@@ -350,6 +350,11 @@ frame({message, Number, Message, Tail}, Frame, Proxy) ->
     message(Message, Number, Tail, pace(Frame, cost_us(Message), Proxy));
 frame(error, _, Proxy) ->
     broken(<<"malformed frame">>, Proxy).
+
+answer(From, {'$quorate_tree', {error, {caller_exits, Reason}}}) ->
+    quorate_tree_otp:fail_call(From, {quorate_tree, Reason});
+answer(From, Reply) ->
+    quorate_remote:reply(From, Reply).
 
 %% The answer to a subscriber. Only the worker knows the versions of notices.
 reply({ok, Reply, '$quorate_version'}, #proxy{id = Id, epoch = Epoch}) ->

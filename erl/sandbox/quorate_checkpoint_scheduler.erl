@@ -5,6 +5,9 @@
 %% that doesn't answer delays no stop. There is at most one saver at a time. A periodic checkpoint
 %% first waits for its turn at {@link quorate_throttle}.
 %%
+%% A durable tree reports its changes. Its next checkpoint is then due once `pause' has passed since
+%% the start of the last one, and is repeated until it succeeds.
+%%
 %% {@link quorate_writer} orders checkpoints and explicit writes. A checkpoint is skipped only
 %% if the state equals that of the last checkpoint, or of a tree's last saved call, and no other
 %% write has begun since.
@@ -13,6 +16,7 @@
 -export([new/2, configure/2, take_over/2, is_automatic/1, has_callback/1]).
 -export([handle/4, request/4, cancel/2, follow/2, started/1, add_losses/2]).
 -export([start_final/4, is_in_callback/1, final/2, take/2, acknowledged/3]).
+-export([changed/1]).
 
 -export_type([checkpoints/0]).
 
@@ -37,6 +41,9 @@
          config = none :: quorate_spec:checkpoint() | manual | none,
          timer :: reference() | undefined,       % until the next checkpoint
          is_parked = false :: boolean(),         % the timer is a long one
+         has_changes = false :: boolean(),       % since the last saver began
+         saves_changes = false :: boolean(),     % that saver has some
+         began :: quorate_deadline:deadline() | undefined, % the last saver with changes
          ticket :: quorate_throttle:ticket() | undefined,
          saver :: {pid(), reference(), Overdue :: integer()} | undefined,
          save_ms = ?SAVE_MS :: pos_integer(),
@@ -98,7 +105,9 @@ has_callback(_) -> false.
 -spec handle(term(), pid() | undefined, quorate_idleness:watch(), checkpoints()) ->
           step() | unknown.
 handle({timeout, Timer, checkpoint}, _, Watch, #checkpoints{timer = Timer} = Checkpoints) ->
-    {ok, Watch, ask_for_turn(schedule(end_overdue(Checkpoints)))};
+    {ok, Watch, schedule(ask_for_turn(end_overdue(Checkpoints)))};
+handle({?MODULE, changed}, _, Watch, Checkpoints) ->
+    {ok, Watch, hasten(Checkpoints#checkpoints{has_changes = true})};
 handle({quorate_idle_monitor, changed}, _, Watch, #checkpoints{is_parked = true} = Checkpoints) ->
     {ok, quorate_idleness:unpark(Watch), ask_for_turn(Checkpoints)};
 handle({quorate_throttle, Ticket, _, _, _}, Child, Watch,
@@ -107,7 +116,7 @@ handle({quorate_throttle, Ticket, _, _, _}, Child, Watch,
 handle({'DOWN', Ref, process, Pid, Result}, Child, Watch,
        #checkpoints{saver = {Pid, Ref, _}} = Checkpoints) ->
     {Outcome, Watch1} = quorate_idleness:saved(Result, Watch),
-    finished(outcome(Outcome), Child, Watch1, end_turn(Checkpoints#checkpoints{saver = undefined}));
+    finished(outcome(Outcome), Child, Watch1, without_saver(outcome(Outcome), Checkpoints));
 handle({?MODULE, Epoch, Saved}, _, Watch, #checkpoints{epoch = Epoch} = Checkpoints) ->
     {ok, Watch, Checkpoints#checkpoints{saved = Saved}};
 handle(_, _, _, _) ->
@@ -119,6 +128,14 @@ handle(_, _, _, _) ->
 acknowledged(Id, {Epoch, Seq}, State) ->
     case quorate_node_table:sandbox(Id) of
         {ok, Sandbox, _} -> Sandbox ! {?MODULE, Epoch, {Seq, digest({State, []})}}, ok;
+        error -> ok
+    end.
+
+%% @doc Tells the process of a sandbox that its durable tree has a change to save.
+-spec changed(quorate:id()) -> ok.
+changed(Id) ->
+    case quorate_node_table:sandbox(Id) of
+        {ok, Sandbox, _} -> Sandbox ! {?MODULE, changed}, ok;
         error -> ok
     end.
 
@@ -154,13 +171,13 @@ request({From, Until}, Child, Watch, #checkpoints{id = Id, epoch = Epoch} = Chec
 %% than all later writes.
 -spec cancel(quorate_idleness:watch(), checkpoints()) -> {quorate_idleness:watch(), checkpoints()}.
 cancel(Watch, #checkpoints{saver = undefined} = Checkpoints) ->
-    {Watch, end_turn(Checkpoints)};
+    {Watch, hasten(end_turn(Checkpoints))};
 cancel(Watch, #checkpoints{saver = {Pid, Ref, _}, served = Served, waiting = Waiting} = Running) ->
     true = exit(Pid, kill),
     receive {'DOWN', Ref, process, Pid, _} -> ok end,
     ok = reply(Served ++ Waiting, {error, busy}),
     {_, Watch1} = quorate_idleness:saved(undefined, Watch),
-    {Watch1, end_turn(Running#checkpoints{saver = undefined, served = [], waiting = []})}.
+    {Watch1, without_saver({error, busy}, Running#checkpoints{served = [], waiting = []})}.
 
 %% @doc Starts the saver of a final checkpoint, after {@link cancel/2}. Its exit reason is for
 %% {@link final/2}.
@@ -212,14 +229,40 @@ keep_losses(Kept, #checkpoints{id = Id} = Checkpoints) ->
     ok = quorate_checkpoint_losses:report(Id, Kept),
     Checkpoints#checkpoints{losses = Kept, saved = undefined}.
 
-schedule(#checkpoints{config = #{interval := Interval}} = Checkpoints) ->
-    Ms = case Checkpoints#checkpoints.is_parked of
-             true -> max(Interval, ?PARKED_MS);
-             false -> Interval
+schedule(#checkpoints{config = #{interval := Interval} = Config} = Checkpoints) ->
+    Ms = case Checkpoints of
+             #checkpoints{has_changes = true, ticket = undefined, saver = undefined,
+                          began = Last} ->
+                 pause_left(Last, maps:get(pause, Config, Interval));
+             #checkpoints{is_parked = true} -> max(Interval, ?PARKED_MS);
+             #checkpoints{} -> Interval
          end,
     Checkpoints#checkpoints{timer = erlang:start_timer(Ms, self(), checkpoint)};
 schedule(Checkpoints) ->
     Checkpoints.
+
+pause_left(undefined, _) -> 0;
+pause_left(Began, Ms) -> quorate_deadline:left(Began + Ms).
+
+%% While a saver runs, the timer has to end it if it hangs.
+hasten(#checkpoints{has_changes = true, saver = undefined, timer = Timer} = Checkpoints)
+  when is_reference(Timer) ->
+    _ = erlang:cancel_timer(Timer),
+    schedule(Checkpoints);
+hasten(Checkpoints) ->
+    Checkpoints.
+
+%% The write that supersedes a checkpoint may have an older snapshot.
+without_saver(Outcome, #checkpoints{has_changes = HasNew, saves_changes = HadSome} = Checkpoints) ->
+    IsSaved = case Outcome of {saved, _, _} -> true; _ -> Outcome =:= unchanged end,
+    HasChanges = HasNew orelse HadSome andalso not IsSaved,
+    hasten(end_turn(Checkpoints#checkpoints{saver = undefined, has_changes = HasChanges})).
+
+take_changes(#checkpoints{has_changes = true} = Checkpoints) ->
+    Checkpoints#checkpoints{has_changes = false, saves_changes = true,
+                            began = quorate_deadline:now_ms()};
+take_changes(Checkpoints) ->
+    Checkpoints#checkpoints{saves_changes = false}.
 
 ask_for_turn(#checkpoints{ticket = undefined, saver = undefined} = Checkpoints) ->
     Checkpoints#checkpoints{ticket = quorate_throttle:ask(saves)};
@@ -243,7 +286,7 @@ start(Child, Watch, #checkpoints{saver = undefined, waiting = Waiting} = Checkpo
     case is_pid(Child) andalso is_automatic(Checkpoints) of
         true ->
             Ms = Checkpoints#checkpoints.save_ms,
-            Bare = Checkpoints#checkpoints{waiting = []},
+            Bare = take_changes(Checkpoints#checkpoints{waiting = []}),
             {{Pid, Ref}, Watch1} =
                 quorate_idleness:start_save(fun() -> save(Child, unlisted, fun() -> Ms end, Bare)
                                             end, check(Child, Bare), Watch),
@@ -362,8 +405,11 @@ save(Child, Tree, Timeout, MayPatch,
                     {saved, {Latest, Digest}, Omitted};
                 true ->
                     case write(MayPatch, Mark, {Id, Epoch}, {Value, Timers}, Timeout) of
-                        {ok, Written} -> {saved, {Written, Digest}, Omitted};
-                        Other -> Other
+                        {ok, Written} ->
+                            ok = tell_durable_tree(Child, Tree, Value, {Epoch, Written}),
+                            {saved, {Written, Digest}, Omitted};
+                        Other ->
+                            Other
                     end
             end
     catch
@@ -372,6 +418,13 @@ save(Child, Tree, Timeout, MayPatch,
         exit:{restarting, _} = Restarting -> {error, Restarting};
         Class:Reason:Stack -> {error, {Class, Reason, lists:sublist(Stack, 3)}}
     end.
+
+%% Its next call then needs no write, unless it changes something.
+tell_durable_tree(Wrapper, unlisted, {'$quorate_tree' = Tag, 3, _} = Value, Version) ->
+    Wrapper ! {Tag, {checkpointed, Value, Version}},
+    ok;
+tell_durable_tree(_, _, _, _) ->
+    ok.
 
 write(true, Mark, {Id, Epoch}, {Value, _} = Content, Timeout) ->
     Write = fun() -> write(false, Mark, {Id, Epoch}, Content, Timeout) end,

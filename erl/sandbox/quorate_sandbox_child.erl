@@ -14,6 +14,8 @@
 -define(RECOVER_RETRY_MS, 500).
 %% The period for the limit on restarts by a budget, which are seconds apart at least.
 -define(BUDGET_RESTARTS_MS, 60000).
+%% Between two checkpoints for the changes of a durable tree.
+-define(CHANGES_MS, 1000).
 
 %% Starts and restarts
 
@@ -336,7 +338,12 @@ changed(Options, State) ->
             complain({options, [Reason || {error, Reason} <- [Checkpoint, Limit]]}, State)
     end.
 
-configure(Given, #state{options = Options, checkpoints = Checkpoints} = State) ->
+configure(Config, #state{options = Options, checkpoints = Checkpoints} = State) ->
+    Given = case Options of
+                #{checkpoint := #{} = Own} when not is_map_key(interval, Own) ->
+                    Config#{pause => ?CHANGES_MS};
+                #{} -> Config
+            end,
     Checkpoint = case {Given, Options} of
                      {#{}, #{isolation := _}} -> Given#{callback := {quorate_isolated, take}};
                      _ -> Given

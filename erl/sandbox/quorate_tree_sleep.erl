@@ -35,7 +35,13 @@ announce(Sleeps, Id, Child) ->
 -spec prepare(quorate:id(), quorate:epoch(), Options :: map()) -> ok | awake | {error, term()}.
 prepare(Id, Epoch, Options) ->
     Now = os:system_time(millisecond),
-    case {quorate_node_table:wake(Id), quorate_node_table:swap_idle(Id, false)} of
+    IsIdle = quorate_node_table:swap_idle(Id, false),
+    Wake = case quorate_node_table:wake(Id) of
+               {awake, _} when IsIdle -> awake;
+               {awake, Timer} -> Timer;
+               Other -> Other
+           end,
+    case {Wake, IsIdle} of
         {awake, true} ->
             awake;
         {At, true} when At < Now + ?SLEEP_MIN_MS ->

@@ -25,11 +25,12 @@
 -module(quorate_tree).
 
 -export([run/2, run/3, info/1, reset/2, discard/2, resend/2, send_after/2, decode/1, check/3]).
+-export([after_start/1]).
 -export([register_name/2, unregister_name/1, whereis_name/1, send/2]).
 -export([start_link/3, describe/2]).
 
 -export_type([options/0, child/0, path/0, info/0, problem/0, report/0, saved_state/0, result/1]).
--export_type([name/0]).
+-export_type([name/0, work/0]).
 
 -callback save(State :: term()) -> Saved :: term().
 -callback restore(Saved :: term(), Fresh :: term()) -> State :: term().
@@ -64,6 +65,9 @@
                   timers => [#{path := path(), module := module(), type := timer | timeout,
                                at := UnixMs :: integer(), message := term()}],
                   monitors => [#{path := path(), module := module(), process := term()}],
+                  interrupted => [work()],
+                  awake => [#{path := path(), module := module(),
+                              reason := work | members | subscriptions}],
                   changed_at => UnixMs :: non_neg_integer(),
                   rollbacks := non_neg_integer()}.
 %% A message of over 1 KiB is left out. `changed_at' is the time of the last snapshot with a change.
@@ -71,10 +75,15 @@
 %% and its names are text. So are its paths, modules and fields if the worker lacks one of the
 %% atoms.
 -type report() :: #{children := [map()], not_carried := [problem()], warnings := [problem()],
-                    hints := [problem()]}.
+                    hints := [problem()], interrupted => [work()]}.
+-type work() :: #{path := path(), module := module(), name := binary(), count => pos_integer(),
+                  type := task | process | socket | request | reply,
+                  told := signal | after_start | nobody}.
+%% Work of a durable tree that its last start has found ended, or in {@link check/3} that a lost
+%% node would interrupt. `told' says how its owner learns of that, or for a reply its caller.
 -type saved_state() :: #{path := path(), module := module(), status := atom(), state => term(),
                          tables := [{Name :: atom(), Rows :: [tuple()]}],
-                         messages => [{mail | timer | timeout | monitor, term()}]}.
+                         messages => [{mail | timer | timeout | monitor | work, term()}]}.
 %% `status' is `saved', or the reason why the state was set aside.
 -type result(Value) :: {ok, Value}
                      | {error, quorate:reason() | no_child | ambiguous | {not_saved, term()}
@@ -144,6 +153,14 @@ resend(Id, Child) -> reset(Id, {'$quorate_tree', resend, Child}).
 -spec send_after(Ms :: non_neg_integer(), Message :: term()) -> reference().
 send_after(Ms, Message) when is_integer(Ms), Ms >= 0 ->
     quorate_tree_deferred:send_after(Ms, Message).
+
+%% @doc Sends the calling server a message at each start of it, including the first. Call it in
+%% `init', to connect, to hand out the new pid, or to start interrupted work again. The message
+%% comes after the saved state, mail and signals are back, and before any caller. It is never saved,
+%% but the timers and subscriptions that its handler begins are. Outside of a tree it is sent at
+%% once.
+-spec after_start(Message :: term()) -> ok.
+after_start(Message) -> quorate_tree_process:after_start(Message).
 
 %% @doc Lists the states in the stored value of a tree, as {@link quorate:recover_state/1} and
 %% {@link quorate:state_at/2} return it, including those that are set aside. Pass the value of an

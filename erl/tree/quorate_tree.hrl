@@ -24,6 +24,7 @@
          request = none :: quorate_tree_hook:request() | none,
          request_of_init = none :: quorate_tree_hook:request() | none, % only until it is matched
          restarts = 0 :: non_neg_integer(),
+         is_released = false :: boolean(),         % see quorate_tree_after_start
          %% These are `none' for a process that has no hook.
          first = none :: quorate_tree_process:first() | none,
          listed_at = none :: quorate_tree_hook:stamp() | none,
@@ -45,6 +46,11 @@
          others = #{} :: #{Key :: term() => quorate_tree_value:entry()},
          next = 1 :: pos_integer()}).              % the key of the next child without an id
 
+%% A task, or a plain process without a supervisor, if it has no tables (quorate_tree_work).
+-define(IS_WORK(Proc),
+        ((Proc#proc.kind =:= task orelse Proc#proc.kind =:= plain andalso is_pid(Proc#proc.token))
+         andalso (Proc#proc.polled =:= [] orelse Proc#proc.polled =:= none))).
+
 -record(tree,
         {root :: #proc{} | undefined,
          wrapper :: pid(),
@@ -55,6 +61,7 @@
          crashes = #{} :: quorate_tree_crashes:counts(), % under earlier wrappers
          %% Dead pids, which stand for saved processes that don't run.
          absent = #{} :: #{quorate_tree:path() => pid()},
+         interrupted = [] :: [quorate_tree_interrupted:report()], % work that no entry has
          failed_starts = 0 :: 0 | 1,               % the root gave up while its children returned
          is_idle = true :: boolean(),              % the snapshot is not for a saved call
          is_part = false :: boolean(),             % only some processes (quorate_tree_incremental)

@@ -3,6 +3,9 @@
 %% @doc The caller's side of the requests to a tree. A request is the call
 %% `{?TAG, Request, IsSaved, Ms}' to the wrapper, which answers `{?TAG, Result}'. Nodes of other
 %% releases exchange these, so they must not change.
+%%
+%% A durable tree saves a request unless the caller has asked for `save => false'. Such a request
+%% travels as a call to the child `{?TAG, unsaved}', which a wrapper of an earlier release refuses.
 -module(quorate_tree_client).
 
 -export([call/4, request/3, request/4, reset/3, describe/2]).
@@ -32,6 +35,8 @@ request(Id, Request, #{} = Options) ->
         {[Key | _], _, _} -> {error, {badarg, {unknown_option, Key}}};
         {_, IsSaved, _} when not is_boolean(IsSaved) -> {error, {badarg, save}};
         {_, _, Ms} when not is_integer(Ms); Ms =< 0 -> {error, {badarg, timeout}};
+        {_, false, Ms} when is_map_key(save, Options) ->
+            request(Id, {call, {?TAG, unsaved}, Request}, #{timeout => Ms});
         {_, IsSaved, Ms} -> request(Id, Request, IsSaved, min(Ms, quorate_input:timeout(infinity)))
     end;
 request(_, _, _) ->
@@ -96,6 +101,8 @@ envelope(Request, IsSaved, Ms) -> {?TAG, Request, IsSaved, Ms}.
 send(Id, Request, IsSaved, Until) ->
     Envelope = fun() -> envelope(Request, IsSaved, quorate_deadline:timeout(Until)) end,
     case quorate_owner_call:call_tree(Id, Envelope, Until) of
+        {ok, {?TAG, {error, no_child}}} when element(2, Request) =:= {?TAG, unsaved} ->
+            send(Id, element(3, Request), false, Until);
         {ok, {?TAG, {Class, _} = Result}} when Class =:= ok; Class =:= error ->
             Result;
         {ok, {?TAG, retry}} ->

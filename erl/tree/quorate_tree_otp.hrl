@@ -16,5 +16,6 @@
 %% Private modules of Elixir's `Registry'.
 -define(REGISTRY_SUPERVISOR, 'Elixir.Registry.Supervisor').
 -define(REGISTRY_PARTITION, 'Elixir.Registry.Partition').
+-define(TASK_SUPERVISOR, 'Elixir.Task.Supervisor').
 %% It calls the handlers of the log, in the process that logs. Its arity depends on the release.
 -define(LOG_FUNCTION, {logger_backend, log_allowed}).

@@ -119,6 +119,19 @@ defmodule Quorate.Tree do
   def send_after(message, ms), do: :quorate_tree.send_after(ms, message)
 
   @doc """
+  Sends the calling server a message at each start of it, including the first.
+
+  Call it in `init/1`, to connect, to hand out the new pid, or to start interrupted work again. The
+  message comes after the saved state, mail and signals are back, and before any caller. It is never
+  saved, but the timers and subscriptions that its handler begins are. So begin those only if the
+  state doesn't have them yet.
+
+  It works in all trees. Outside of a tree the message is sent at once.
+  """
+  @spec after_start(term()) :: :ok
+  defdelegate after_start(message), to: :quorate_tree
+
+  @doc """
   Lists the states in a tree's stored value, including those that are set aside.
 
       {:ok, stored, _version} = Quorate.recover_state("alice")

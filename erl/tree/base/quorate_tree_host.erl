@@ -7,6 +7,7 @@
 -export([own/0]).
 -export([new/1, started/2, write/3, tell/2, note/2, reply/3, name/1, processes/1]).
 -export([is_isolated/0, fits/1, too_large/1]).
+-export([has_lease/1, fail_call/3]).
 
 -export_type([host/0, event/0]).
 
@@ -14,7 +15,7 @@
 
 -type host() :: {worker | inside, quorate:id()} | none.
 -type event() :: crashed | call_failed | root_exited | {code_change_skipped, binary()}
-               | {has_work, boolean()} | quorate_tree_report:summary().
+               | changed | {has_work, boolean()} | quorate_tree_report:summary().
 
 -spec new(quorate:id()) -> host().
 new(Id) ->
@@ -90,6 +91,8 @@ note(Id, {code_change_skipped, Text}) ->
     finding(Id, skipped, Text);
 note(Id, {has_work, HasWork}) ->
     quorate_node_table:put_flag(Id, has_work, HasWork);
+note(Id, changed) ->
+    quorate_checkpoint_scheduler:changed(Id);
 note(Id, root_exited) ->
     quorate_node_table:put_tree(Id, root_exited);
 note(Id, {NotCarried, SetAside, LeftOut, Wake}) ->
@@ -114,6 +117,20 @@ reply(info, {ok, Info} = Result, {inside, _}) ->
     {?TAG, Result, {ok, maps:map(fun(_, Rows) -> rows_as_text(Rows) end, Info)}};
 reply(_, Result, _) ->
     {?TAG, Result}.
+
+%% @doc Makes the plain caller of a tree's pid exit, since it would take an error for the reply.
+-spec fail_call(gen_server:from(), Reason :: term(), host()) -> ok.
+fail_call(From, {ended, Reason}, Host) ->
+    fail_call(From, Reason, Host);
+fail_call(From, Reason, {inside, _} = Host) ->
+    quorate_remote:reply(From, reply(root, {error, {caller_exits, Reason}}, Host));
+fail_call(From, Reason, _) ->
+    quorate_tree_otp:fail_call(From, Reason).
+
+%% @doc Local mode needs no lease, and the keeper ends an isolated tree with its worker's.
+-spec has_lease(host()) -> boolean().
+has_lease({worker, _}) -> quorate_lease_end:is_ahead() orelse is_pid(whereis(quorate_local));
+has_lease(_) -> true.
 
 -spec name(host()) -> unicode:chardata().
 name({_, Id}) -> quorate_log:text(Id);

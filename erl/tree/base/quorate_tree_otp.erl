@@ -6,7 +6,7 @@
 -module(quorate_tree_otp).
 
 -export([verify/0, kind/1, is_server/1, own_behaviour/0, own_supervisor/1]).
--export([install/2, send_function/2, send_call/3, event/1, name/2]).
+-export([install/2, send_function/2, send_to_all/2, send_call/3, event/1, name/2]).
 -export([children/2, has_ids/1, request_id/1, request_of/3, is_transient/3, start_child/3]).
 -export([send_system/2, send_stop/2, fail_call/2, call_event/1]).
 -export([message/1, is_mail/1, call_function/0]).
@@ -37,7 +37,7 @@
 -type timeouts() :: [{Type :: term(), Message :: term()}].
 %% `count' includes the timeouts that `format_status' hides.
 -type machine() :: #{timeouts := timeouts(), count := non_neg_integer(), modules := [module()],
-                     has_postponed := boolean()}.
+                     has_postponed := boolean(), postpones_only_calls := boolean()}.
 
 -define(VERIFY_MS, 10000).
 
@@ -162,6 +162,12 @@ send_function(Pid, Fun) ->
     Pid ! system({replace_state, Fun}),
     ok.
 
+%% @doc As {@link send_function/2}, but no server continues before all have the function.
+-spec send_to_all([pid()], fun((State :: term()) -> term())) -> ok.
+send_to_all(Pids, Fun) ->
+    _ = [Pid ! system(Request) || Request <- [suspend, {replace_state, Fun}, resume], Pid <- Pids],
+    ok.
+
 %% @doc As {@link send_call/3}, for a request of `sys'.
 -spec send_system(pid(), Request :: term()) -> reference().
 send_system(Pid, Request) ->
@@ -179,6 +185,8 @@ send_stop(Pid, Reason) ->
 %% @doc Makes a caller of this process exit as if the process had. The tag of a call has the
 %% caller's monitor.
 -spec fail_call(gen_server:from(), Reason :: term()) -> ok.
+fail_call({Caller, [[alias | _] = OfCarrier | _]}, Reason) ->
+    fail_call({Caller, OfCarrier}, Reason);
 fail_call({_, [alias | Ref]}, Reason) when is_reference(Ref) ->
     quorate_remote:send(Ref, {'DOWN', Ref, process, self(), Reason});
 fail_call({Caller, Ref}, Reason) when is_reference(Ref) ->
@@ -353,7 +361,9 @@ machine(Pid, Timeout) ->
     [{Count, Shown}, Postponed, Modules] =
         [proplists:get_value(Key, Data) || Key <- ["Time-outs", "Postponed", "Modules"]],
     #{timeouts => lists:sort([Each || is_list(Shown), {_, _} = Each <- Shown]), count => Count,
-      modules => Modules, has_postponed => Postponed =/= []}.
+      modules => Modules, has_postponed => Postponed =/= [],
+      postpones_only_calls => Postponed =:= [Call || is_list(Postponed),
+                                                     {{call, _}, _} = Call <- Postponed]}.
 
 %% @doc Starts timeouts in the calling state machine, within {@link send_function/2}. `sys' can't do
 %% that, so the machine enters its loop again; hibernating drops the stack of the old loop. It does

@@ -215,10 +215,17 @@ exercise(Wrapper, Observer, Tree, Exercise) ->
     Watched = [Child || {Child, _} <- Unadapted, not skips_terminate(Child, Tree)],
     ok = quorate_tree_observer:follow(local_pids(Watched), [], Observer),
     ok = quorate_tree_observer:watch_terminate([Of || #{module := Of} <- Watched], Observer),
-    {Report, Value, Watched}.
+    case Tree of
+        {_, #{durable := true}} ->
+            {quorate_tree_durable_hints:add(Report, Children, entries(Value)), Value, Watched};
+        _ ->
+            {Report, Value, Watched}
+    end.
 
 local_pids(Children) -> [Pid || #{pid := Pid} <- Children, node(Pid) =:= node()].
 
+deferred_replies(_, {_, #{durable := true}}) ->
+    [];
 deferred_replies(Children, {_, Options}) ->
     [quorate_tree_report:problem(Path, Module, {deferred_reply, []})
      || #{path := Path, module := Module, pid := Pid} <- Children, node(Pid) =:= node(),
@@ -291,6 +298,9 @@ skips_terminate(#{path := Path, module := Module}, {_, Options}) ->
 
 %% Internals: the trace
 
+%% The snapshot of a durable tree has these, or reports them.
+unseen({{_, Function, _}, _}, #{format := 3}) when Function =/= monotonic_time ->
+    [];
 unseen({{Module, Function, _}, Result}, Entry) ->
     Parts = parts(Entry),
     IsSaved = fun() ->

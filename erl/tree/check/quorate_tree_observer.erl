@@ -159,7 +159,8 @@ note({_, _, call, {erlang, is_process_alive, _}, {[Pid], {Module, _, _} = Caller
         user -> add(asks_alive, {Pid, Module}, Own);
         _ -> Own
     end;
-note({_, _, return_from, {_, start_child, _}, {ok, Pid}, _}, Own) when is_pid(Pid) ->
+note({_, _, return_from, {Module, start_child, _}, {ok, Pid}, _}, Own)
+  when is_pid(Pid), Module =/= ?TASK_SUPERVISOR ->
     add(starts, Pid, Own);
 note({_, _, send, _, _, _} = Event, Own) ->
     case is_early(Own) of

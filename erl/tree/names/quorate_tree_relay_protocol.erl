@@ -6,7 +6,8 @@
 %% 0.10.0 sends `false', for a reply that holds only if the tree is deleted.
 -module(quorate_tree_relay_protocol).
 
--export([request/4, to_call/3, is_saved/2, saves_stops/1, holder/1, child/1, pass/4, is_own/1]).
+-export([request/4, to_call/3, is_saved/2, saves_stops/1, holder/1, child/1, pass/4]).
+-export([is_own/1, is_own/2]).
 
 -export_type([target/0, action/0, mail_id/0]).
 
@@ -40,7 +41,7 @@ request(MailId, Sender, Target, Action) ->
 to_call(From, {relayed, Sender, {{Relay, _}, _, Target, {save, _}}}, Options) ->
     #call{from = From, request = {run, {timer, sleep, [0]}}, ms = ?SAVED_MS,
           saves_stop_of = {Relay, Target},
-          is_saved = saves_stops(Options) andalso not is_own(Sender)};
+          is_saved = saves_stops(Options) andalso not is_own(Sender, Options)};
 to_call({Relay, _} = From, {relayed, Sender, {MailId, Hash, Target, Action}}, Options) ->
     Caller = case Sender of
                  unknown -> Relay;
@@ -48,7 +49,7 @@ to_call({Relay, _} = From, {relayed, Sender, {MailId, Hash, Target, Action}}, Op
              end,
     Call = #call{from = From, request = {call, Target, Action}, ms = ?PLAIN_MS,
                  relayed = #relayed{id = MailId, sender = Hash, caller = Caller}},
-    case is_saved(Action, Options) andalso not is_own(Sender) of
+    case is_saved(Action, Options) andalso not is_own(Sender, Options) of
         true -> Call#call{is_saved = true, ms = ?SAVED_MS};
         false -> Call
     end.
@@ -67,6 +68,8 @@ is_saved({call, Request}, #{save_calls := {Module, Function}}) ->
     end;
 is_saved({call, _}, #{save_calls := IsSaved}) ->
     IsSaved;
+is_saved({call, _}, #{durable := true}) ->
+    true;
 is_saved({terminate_child, _} = Request, Options) ->
     is_saved({call, Request}, Options);
 is_saved(_, _) ->
@@ -128,3 +131,12 @@ is_own(Pid) when is_pid(Pid), node(Pid) =:= node() ->
     process_info(Pid, group_leader) =:= {group_leader, group_leader()};
 is_own(_) ->
     false.
+
+%% @doc In a durable tree a task counts too, even under a supervisor outside of the tree.
+-spec is_own(term(), quorate_tree_spec:options()) -> boolean().
+is_own(Pid, #{durable := true}) when is_pid(Pid) ->
+    is_own(Pid) orelse is_own(quorate_tree_work_table:owner(Pid))
+        orelse node(Pid) =:= node()
+               andalso lists:any(fun is_own/1, quorate_tree_runtime:callers(Pid));
+is_own(Pid, _) ->
+    is_own(Pid).

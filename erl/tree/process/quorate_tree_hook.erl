@@ -10,7 +10,7 @@
 -module(quorate_tree_hook).
 
 -export([install/1, hook/3, start/3, now/0, stamp/1, own_stamp/0, deadlines/0, list/2]).
--export([is_last_caller/2, replies/1, handling/1]).
+-export([is_last_caller/2, replies/1, handling/1, touch/1]).
 -export([children/1, verify/1, timeout_hashes/0]).
 
 -export_type([stamp/0, request/0, child/0, listing/0, exits/0]).
@@ -84,6 +84,10 @@ now() -> erlang:unique_integer([monotonic, positive]).
 -spec stamp(atomics:atomics_ref()) -> stamp().
 stamp(Stamps) -> atomics:get(Stamps, 1).
 
+%% @doc Outdates the last reading of a process.
+-spec touch(atomics:atomics_ref()) -> ok.
+touch(Stamps) -> atomics:put(Stamps, 1, now()).
+
 %% @doc Returns whether the last message that a process has taken was a call of this caller.
 -spec is_last_caller(pid(), atomics:atomics_ref()) -> boolean().
 is_last_caller(Caller, Stamps) -> atomics:get(Stamps, 2) =:= erlang:phash2(Caller).
@@ -146,13 +150,15 @@ verify(State) ->
 %% hook that fails, and then changes would not be saved.
 -spec hook(term(), sys:system_event(), term()) -> term().
 hook(Handling, Event, _) ->
-    ok = note_call(quorate_tree_otp:call_event(Event), get(?KEY)),
+    Call = quorate_tree_otp:call_event(Event),
+    ok = note_call(Call, get(?KEY)),
     case get(?KEY) of
         #hook{wrapper = Wrapper} = Hook ->
             try
                 Message = quorate_tree_otp:message(Event),
                 ok = note_message(Message, Event, Hook#hook.stamps),
                 ok = quorate_tree_waits_read:event(Message),
+                ok = quorate_tree_activity:event(Call, Wrapper, Hook#hook.stamps),
                 handle(quorate_tree_otp:event(Event), Handling, Hook)
             catch
                 Class:Reason -> Wrapper ! {?TAG, {hook_failed, {Class, Reason}}}, idle
@@ -171,9 +177,10 @@ handle({timer, Type, {At, Message}}, Handling, #hook{deadlines = Deadlines} = Ho
     Handling;
 handle({started, Pid, State}, Handling, #hook{supervisor = Module} = Hook) when Module =/= none ->
     ok = (Hook#hook.on_start)(Pid), % first, because the caller has its reply already
+    ok = quorate_tree_after_start:note_start(false),
     changed(started(Handling, Pid, State, Hook));
 handle({done, State}, {exit, Pid, Reason}, Hook) ->
-    _ = is_crash(Reason) andalso is_child(Pid, Hook) andalso tell({crashed, Pid}, Hook),
+    _ = is_crash(Reason) andalso is_child(Pid, Hook) andalso tell({crash(), Pid}, Hook),
     changed(exited(Pid, Reason, State, note_stop(Pid, Reason, State, Hook)));
 handle({done, State}, {restart_again, Pid}, Hook) ->
     changed(follow(Pid, State, Hook));
@@ -210,8 +217,10 @@ received({exit, Pid, Reason}, #hook{supervisor = none} = Hook) ->
 received(_, #hook{supervisor = none}) ->
     idle;
 received({start_child, Request}, _) ->
+    ok = quorate_tree_after_start:note_start(true),
     {start_child, {erlang:system_time(microsecond), Request}};
 received(Message, _) ->
+    ok = quorate_tree_after_start:note_start(false),
     Message.
 
 note_message({_, Message}, _, Stamps) ->
@@ -230,7 +239,7 @@ note_call(Event, #hook{replies = unwatched} = Hook) ->
     note_sender(Event, Hook);
 note_call(Event, #hook{replies = Replies} = Hook) ->
     _ = put(?KEY, Hook#hook{replies = quorate_tree_replies:event(Event, Replies)}),
-    ok.
+    quorate_tree_work_log:event(Event).
 
 note_sender({call, {Caller, _}, _}, #hook{stamps = Stamps}) ->
     atomics:put(Stamps, 2, erlang:phash2(Caller));
@@ -241,6 +250,12 @@ note_sender(no_call, #hook{stamps = Stamps}) ->
     atomics:put(Stamps, 2, -1);
 note_sender(_, _) ->
     ok.
+
+crash() ->
+    case quorate_tree_runtime:is_task_supervisor() of
+        true -> task_crashed;
+        false -> crashed
+    end.
 
 is_crash(Reason) -> quorate_spec:restarts(transient, Reason).
 

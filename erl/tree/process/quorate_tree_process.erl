@@ -5,7 +5,7 @@
 -module(quorate_tree_process).
 
 -export([ask/2, send/3, await/2, await/3, attach/2, first/3, list/2, read/3, add_timeouts/3]).
--export([create_tables/1, put_back/3]).
+-export([after_start/1, create_tables/1, put_back/3]).
 
 -export_type([first/0, reading/0, table_key/0, answer/0, job/0]).
 
@@ -13,7 +13,8 @@
 -type first() :: #{stamps := atomics:atomics_ref(), behaviour := gen_server | gen_statem | other,
                    made := [{term(), quorate_tree_terms:place(), quorate_tree_terms:type()}],
                    shape := quorate_tree_code:shape(), records := quorate_tree_code:records(),
-                   hash := integer(), children := [pid()],
+                   hash := integer(), children := [pid()], after_start := boolean(),
+                   hooked := Nanoseconds :: integer(),
                    tables => [{table_key(), ets:tid()}], state_name => term(),
                    timeouts => quorate_tree_otp:timeouts()}.
 %% `body' is a map with `state', and possibly `dictionary', `links', `monitors', `trap_exit',
@@ -87,6 +88,8 @@ attach(Pid, Wrapper) ->
 -spec add_timeouts({quorate_tree_otp:timeouts(), boolean()}, first(), reading()) -> reading().
 add_timeouts({_, true}, _, Reading) ->
     Reading#{problems => [{postponed, []}]};
+add_timeouts({Timeouts, _}, _, #{waits := #{work := _}} = Reading) ->
+    as_items(running(Timeouts, Reading), Reading);
 add_timeouts({Timeouts, _}, #{timeouts := []}, Reading) ->
     Running = running(Timeouts, Reading),
     as_items(Running, Reading#{timeouts => quorate_tree_terms:encode(#{timeouts => Running})});
@@ -97,6 +100,12 @@ add_timeouts({Timeouts, _}, First, Reading) ->
         true -> as_items(running(Timeouts, Reading), Reading#{format => 2});
         false -> Reading#{problems => [{timeout_of_init, []}]}
     end.
+
+%% @doc See {@link quorate_tree:after_start/1}.
+-spec after_start(Message :: term()) -> ok.
+after_start(Message) ->
+    Attach = fun(Wrapper) -> attach(self(), Wrapper) end,
+    quorate_tree_after_start:request(Message, {get(?KEY) =/= undefined, Attach}).
 
 %% Jobs
 
@@ -118,10 +127,20 @@ list(Since, State) ->
     {keep, {quorate_tree_hook:own_stamp(), Children, Others, Exits}}.
 
 %% @doc With `state' no timers, monitors and mail are read.
--spec read(Rule :: term(), frozen | resting | state, State :: term()) -> reading().
+-spec read(Rule :: term(), Mode | {durable, Mode} | state, State :: term()) -> reading()
+              when Mode :: frozen | resting.
+read(Rule, {durable, Mode}, State) ->
+    Reading = read(Rule, Mode, true, State),
+    #own{wrapper = Wrapper, first = #{stamps := Stamps}} = get(?KEY),
+    ok = quorate_tree_activity:was_read(Reading, Wrapper, Stamps),
+    ok = quorate_tree_crashes:was_read(),
+    Reading#{format => 3};
 read(Rule, Mode, State) ->
+    read(Rule, Mode, false, State).
+
+read(Rule, Mode, IsDurable, State) ->
     #own{first = #{children := OfInit} = First} = Own = get(?KEY),
-    {Parts, Problems} = try {body(Rule, State, Own), []}
+    {Parts, Problems} = try {without_items(IsDurable, body(Rule, State, Own)), []}
                         catch _:_ -> {body(carry, State, Own), [{adapter_failed, []}]}
                         end,
     Extras = extras(Mode, Own),
@@ -130,8 +149,10 @@ read(Rule, Mode, State) ->
     Tables = tables(),
     Later = case Rule of
                 {adapter, _} -> []; % it has to start them again
-                _ -> own_children([Handle || {Handle, _} <- Handles] -- OfInit)
+                _ -> [Pid || Pid <- own_children([Handle || {Handle, _} <- Handles] -- OfInit),
+                             not (IsDurable andalso quorate_tree_work:is_own(Pid))]
             end,
+    ok = quorate_tree_waits_read:set_durable(IsDurable andalso context(Rule, Handles, Own)),
     Reading = #{stamp => quorate_tree_hook:own_stamp(), body => Body, problems => Problems,
                 children => lists:usort(OfInit ++ Later),
                 hints => quorate_tree_extras:hints([Table || {_, Table} <- Tables]),
@@ -181,7 +202,8 @@ put_back(Saved, Convert, Fresh) ->
     ok = quorate_tree_code:check_functions(map_get(functions, Saved), Restored),
     _ = [erlang:cancel_timer(Timer) || Timer <- Canceled, is_reference(Timer)],
     #own{first = #{made := Made}} = get(?KEY),
-    ok = cancel_unused([Timer || {Timer, _, timer} <- Made], {State, dictionary()}),
+    OfInit = [Timer || not is_map_key(is_durable, Saved), {Timer, _, timer} <- Made],
+    ok = cancel_unused(OfInit, {State, dictionary()}),
     {replace, fun() -> with_timeouts(Saved, State) end}.
 
 %% Internals
@@ -247,6 +269,8 @@ examine(Wrapper, Behaviour, Given) ->
     First = #{stamps => Stamps, behaviour => Behaviour, made => made(Handles, Timers),
               children => Children, shape => quorate_tree_code:shape(Behaviour, State),
               records => quorate_tree_code:records(Behaviour, State),
+              after_start => quorate_tree_after_start:is_waiting(),
+              hooked => erlang:monotonic_time(nanosecond),
               hash => erlang:phash2(quorate_tree_terms:mask(State))},
     #own{first = case Behaviour of
                      gen_statem -> First#{state_name => element(1, State)};
@@ -283,6 +307,24 @@ beside_root(Wrapper) ->
 is_root() -> get(?IS_ROOT) =:= true.
 
 %% Internals: reading
+
+%% In a durable tree the items stand for these.
+without_items(true, #{links := All} = Body) ->
+    Links = [Link || Link <- All, not quorate_tree_work:is_own(Link),
+                     not quorate_tree_runtime:is_registry(Link)],
+    maps:without([monitors, canceled | case Links of [] -> [links]; _ -> [] end],
+                 Body#{links := Links});
+without_items(true, Body) -> maps:without([monitors, canceled], Body);
+without_items(false, Body) -> Body.
+
+context(Rule, _, #own{is_supervisor = IsSupervisor}) when IsSupervisor; is_tuple(Rule) ->
+    false;
+context(_, Handles, #own{ties = {Links, _}, first = #{made := Made}}) ->
+    IsSocket = fun(Ref) when is_reference(Ref) -> quorate_tree_runtime:socket(Ref) =:= open;
+                  (Other) -> is_port(Other)
+               end,
+    #{links => Links, sockets => [Handle || {Handle, _} <- Handles, IsSocket(Handle),
+                                            not lists:keymember(Handle, 1, Made)]}.
 
 with_likeness({adapter, _}, {#{state := Value}, State}, #{behaviour := Behaviour}, Reading) ->
     Reading#{is_like_state => quorate_tree_code:is_alike(Behaviour, Value, State)};

@@ -8,7 +8,7 @@
 %% applied, so a timer that has been resent isn't held again.
 %%
 %% These are not held: the timers of `init' and their successors, since the new `init' would set
-%% them anyway; timeouts that any message ends; and mail.
+%% them anyway; timeouts that any message ends; intervals; and mail.
 -module(quorate_tree_hold).
 
 -export([set_aside/2]).
@@ -38,7 +38,7 @@ overdue(Cutoff, Entry) ->
     [Item || {_, Due, _, _} = Item <- quorate_tree_waits_stored:items(Entry),
              is_integer(Due), Due =< Cutoff, can_be_held(Item, OfInit)].
 
-can_be_held({timeout, _, _, _}, _) -> false;
+can_be_held({How, _, _, _}, _) when How =:= timeout; How =:= interval -> false;
 can_be_held({machine, _, _, Packed}, _) -> element(1, decode(Packed)) =/= timeout;
 can_be_held({_, _, _, Packed}, OfInit) ->
     not lists:member(quorate_tree_init_timers:kind(decode(Packed)), OfInit).

@@ -50,8 +50,8 @@ open({?TAG, Format, #{root := Root} = Stored}, Given, Options) ->
                  true -> without_pids(Shifted);
                  false -> Shifted
              end,
-    Awake = case {Fitted, Options} of
-                {_, #{wake_for_timers := true}} -> Fitted;
+    Awake = case {Fitted, quorate_tree_spec:wakes_for_timers(Options)} of
+                {_, true} -> Fitted;
                 {#{is_asleep := true}, _} ->
                     map_entries(fun(Entry) -> restart_timeout(Now, Entry) end, Fitted);
                 _ -> Fitted

@@ -10,7 +10,7 @@
 %% '''
 -module(quorate_tree_restore).
 
--export([start/3, restore/1]).
+-export([start/3, restore/1, release/1]).
 
 -include("../quorate_tree.hrl").
 
@@ -23,7 +23,10 @@
 start(Root, {?TAG, _, #{root := Entry, aside := Aside, resets := Resets} = Value}, Given) ->
     Empty = Given#tree{aside = Aside, resets = Resets,
                        origin = maps:get(origin, Value, Given#tree.origin),
-                       crashes = maps:get(crashes, Value, #{})},
+                       crashes = maps:get(crashes, Value, #{}),
+                       interrupted = maps:get(work, Value, [])},
+    maps:foreach(fun quorate_tree_interrupted:log/2,
+                 maps:groups_from_list(fun(#{module := Of}) -> Of end, Empty#tree.interrupted)),
     case quorate_tree_walk:new(Root, Entry, Empty, step()) of
         {ok, New} ->
             %% The second walk finds what `handle_continue' and tasks have started.
@@ -45,6 +48,17 @@ restore(Tree) ->
     case Known -- Returning of
         Known -> restore(Tree, restoring);
         _ -> throw(roll_back)
+    end.
+
+%% @doc Lets the new processes that get no saved state have their messages of `after_start'.
+-spec release(#tree{}) -> #tree{}.
+release(Tree) ->
+    case [Proc || #proc{is_released = false} = Proc <- quorate_tree_walk:procs(Tree)] of
+        [] ->
+            Tree;
+        New ->
+            ok = quorate_tree_after_start:release_all(New),
+            quorate_tree_walk:map(fun(Proc) -> Proc#proc{is_released = true} end, Tree)
     end.
 
 %% Internals
@@ -79,7 +93,7 @@ due(Tree) -> [Each || {_, #proc{saved = {restore, _}}} = Each <- quorate_tree_wa
 restore(Before, Mode) ->
     case due(Before) of
         [] ->
-            Before#tree{has_restarts = false};
+            release(Before#tree{has_restarts = false});
         _ ->
             Started = start_children(Before, Mode, #{}),
             Matched = quorate_tree_conversion:prepare(match(Started, true)),
@@ -168,8 +182,10 @@ result(Path, timeout, _) -> throw({cannot_restore, Path, no_answer}).
 %% An adapter may call its siblings, so those continue while it runs. With `plain' nothing is done
 %% that can't be done twice. Returns the processes that have exited without their states.
 put_back(Tree, Which) ->
-    Handles = quorate_tree_handles:counterparts(Tree),
     Receivers = receivers(Tree),
+    Ended = quorate_tree_interrupted:counterparts(
+              [Entry || {_, #proc{saved = {_, Entry}}} <- Receivers]),
+    Handles = maps:merge(Ended, quorate_tree_handles:counterparts(Tree)),
     {Adapted, Plain} =
         lists:partition(fun({_, #proc{rule = Rule}}) -> is_tuple(Rule) end, Receivers),
     Until = step(),
@@ -201,6 +217,7 @@ put_back(Tree, Which) ->
 announce(Path, Job, Wrapper) ->
     fun(State) ->
             Result = Job(State),
+            ok = quorate_tree_after_start:release(),
             ok = quorate_tree_trace:mark({restored, Path}),
             _ = Path =:= [] andalso (Wrapper ! {?TAG, root_restored}),
             Result
@@ -244,9 +261,11 @@ job(#proc{saved = {restore, Whole}, module = Module, tables = Tables} = Proc, Ta
 
 resume(#{} = Pending, {Module, _, First}) ->
     {Refs, Resumed} = quorate_tree_waits_restore:start(Pending),
-    {Refs, #{resume => fun(State) ->
-                            quorate_tree_waits_restore:finish(State, {Module, First}, Resumed)
-                       end}};
+    Finish = fun(State) -> quorate_tree_waits_restore:finish(State, {Module, First}, Resumed) end,
+    case Pending of
+        #{history := #{begun := _}} -> {Refs, #{resume => Finish, is_durable => true}};
+        #{} -> {Refs, #{resume => Finish}}
+    end;
 resume(repeats_enter, _) ->
     {#{}, #{repeats_enter => true}};
 resume(_, _) ->

@@ -18,6 +18,8 @@
          due = [] :: [{message | timeout, term()} | {idle, {integer(), integer(), term()}}],
          expected = #{} :: quorate_tree_crashes:expected(),
          timeouts = [] :: [{Type :: term(), Due :: integer(), Message :: term()}],
+         durable = none :: quorate_tree_init_waits:stored() | none,
+         work = [] :: [tuple()],                          % the items of work that has ended
          loop = none :: quorate_tree_otp:loop() | none}). % if its timeout has to end
 
 -opaque resumed() :: #resumed{}.
@@ -30,13 +32,15 @@
 start(#{items := All, history := History, own := Own, hints := Hints} = Saved) ->
     {Updated, #events{loop = Loop}} = quorate_tree_waits_read:update(),
     Items = unless_doubled(All, History, Updated),
-    {Monitors, Messages} = lists:partition(fun({{How, _, _, _}, _}) -> ?IS_MONITOR(How) end, Items),
+    Monitors = [Item || {{How, _, _, _}, _} = Item <- Items, ?IS_MONITOR(How)],
+    Messages = [Item || {{How, At, _, _}, _} = Item <- Items, How =:= mail orelse At =/= none],
     Awaited = [awaited(How, unpack(Term, #{})) || {{How, _, _, Term}, _} <- Messages],
     ok = drop_sent(Messages, Awaited, Saved),
-    Known = (replace_timers(Awaited, History, Updated))#known{
+    Merged = Updated#known{
               ended = Own ++ Updated#known.ended, hints = Hints ++ Updated#known.hints,
               history = quorate_tree_init_timers:merge(Updated#known.history, History),
               started = erlang:monotonic_time(nanosecond)},
+    {Paired, Known} = replace(Items, Awaited, History, Merged),
     Same = [{Ref, Ref} || {{_, _, Id, {_, Handles}}, _} <- Messages,
                           Ref <- [Id | [Old || {Old, Old} <- maps:to_list(Handles)]],
                           is_reference(Ref)],
@@ -47,13 +51,17 @@ start(#{items := All, history := History, own := Own, hints := Hints} = Saved) -
     {Later, Due} = lists:partition(fun({{_, At, _, _}, _}) ->
                                            At =/= none andalso At - Known#known.offset > Now
                                    end, Messages),
-    Armed = lists:foldl(fun arm/2, monitor_all(Monitors, Saved, New), Later),
-    Resumed = lists:foldl(fun add_due/2, Armed, Due),
+    Monitored = case Paired of
+                    none -> monitor_all(Monitors, Saved, New);
+                    #{} -> monitor_exactly(Items, Paired, New#resumed{durable = History})
+                end,
+    Resumed = lists:foldl(fun add_due/2, lists:foldl(fun arm/2, Monitored, Later), Due),
     {Resumed#resumed.refs, Resumed}.
 
 %% @doc Returns the state, or doesn't return because the server enters its loop again.
 -spec finish(State, {module(), quorate_tree_process:first()}, resumed()) -> State.
-finish(State, {Module, First}, #resumed{known = Known, due = Due, loop = Loop} = Resumed) ->
+finish(State, {Module, First}, Before) ->
+    #resumed{known = Known, due = Due, loop = Loop} = Resumed = add_signals(Module, Before),
     ok = quorate_tree_crashes:expect(Resumed#resumed.expected, Known#known.wrapper),
     ok = quorate_tree_waits_read:keep(Known),
     Deliver = fun() -> deliver(lists:reverse(Due)) end,
@@ -61,7 +69,9 @@ finish(State, {Module, First}, #resumed{known = Known, due = Due, loop = Loop} =
     Hook = fun quorate_tree_hook:hook/3,
     case {First, Resumed#resumed.timeouts} of
         {#{behaviour := gen_statem}, Saved} when Saved =/= []; Running =/= [] ->
-            Timeouts = Saved ++ kept_timeouts(Running, Saved, State, First),
+            Timeouts = Saved ++ [Each || {Type, _, _} = Each
+                                             <- kept_timeouts(Running, Saved, State, First),
+                                         not has_begun(Type, Resumed)],
             _ = [quorate_tree_waits_read:cancel(Ref, Wait) || {Ref, Wait} <- Running],
             quorate_tree_otp:set_timeouts(Module, State, {Timeouts, Deliver}, Hook);
         _ when Loop =/= none ->
@@ -93,6 +103,15 @@ unless_doubled(Items, History, #known{hints = Hints}) ->
         true -> [Item || {{How, _, _, Term}, _} = Item <- Items, How =/= mail, not IsOfInit(Term)];
         false -> Items
     end.
+
+replace(Items, _, #{begun := _} = History, Known) ->
+    quorate_tree_durable_restore:start([{How, At, Id, unpack(Term, #{})}
+                                        || {{How, At, Id, Term}, _} <- Items], History, Known);
+replace(_, Awaited, History, Known) ->
+    {none, replace_timers(Awaited, History, Known)}.
+
+has_begun(_, #resumed{durable = none}) -> false;
+has_begun(Type, #resumed{durable = History}) -> quorate_tree_init_waits:has_begun(Type, History).
 
 replace_timers(Awaited, History, #known{waits = Waits} = Known) ->
     Own = [{Ref, Wait, erlang:read_timer(Ref)}
@@ -136,6 +155,10 @@ replaced_timeout(none, _, _, _) ->
 replaced_timeout(#{message := Message} = Loop, Items, Awaited, #{history := History} = Saved) ->
     Kinds = lists:map(fun quorate_tree_init_timers:kind/1, [Message | Awaited]),
     HasEnded = case History of
+                   #{stopped_on := Last} when Last =:= hd(Kinds) -> false;
+                   #{begun := _} ->
+                       map_get(is_whole, Saved)
+                           orelse lists:keymember(hd(Kinds), 1, maps:get(init, History, []));
                    #{timeout := Outcome} -> Outcome =:= canceled;
                    #{} -> map_get(is_whole, Saved) andalso maps:get(ms, Loop, long) >= ?UNSEEN_MS
                end,
@@ -162,8 +185,8 @@ monitor_all(Items, #{is_whole := IsWhole}, #resumed{known = #known{waits = Waits
     {_, Listed} = process_info(self(), monitors),
     Running = maps:from_keys([Target || {_, Target} <- Listed], true),
     Made = maps:groups_from_list(fun({_, #wait{to = To, message = Tag}}) -> {To, Tag} end,
-                                 [Each || {_, #wait{how = How}} = Each <- maps:to_list(Waits),
-                                          ?IS_MONITOR(How)]),
+                                 [Each || {_, #wait{how = How, detail = none}} = Each
+                                              <- maps:to_list(Waits), ?IS_MONITOR(How)]),
     Step = fun({{How, _, _, Term}, _} = Item, {Left, Unmatched, Resumed}) ->
                    Key = unpack(Term, #{}),
                    case Left of
@@ -193,6 +216,38 @@ add_monitor({{How, _, _, Term}, _} = Item, Resumed) ->
     expect({monitor, Ref}, Item,
            put_wait(Ref, #wait{how = How, to = To, message = Tag}, Item, Resumed)).
 
+%% Internals: the monitors and work of a durable tree
+
+monitor_exactly(Items, Paired, #resumed{known = Known, refs = Refs, durable = History} = Before) ->
+    Again = maps:from_keys(maps:values(Paired), true),
+    Ended = [Item || {{work, _, _, Term}, _} = Item <- Items,
+                     quorate_tree_interrupted:has_ended(unpack(Term, Paired), Again)],
+    OfWork = [Ref || {{work, _, _, {Packed, _}}, _} <- Items,
+                     {Ref, _} <- map_get(monitors, quorate_tree_handles:unpack(Packed, #{}))],
+    Dead = maps:from_list([{Ref, make_ref()} || Ref <- OfWork ++ map_get(dead_monitors, History),
+                                                not is_map_key(Ref, Paired)]),
+    Resumed = Before#resumed{known = Known#known{dead_monitors = maps:values(Dead)},
+                             refs = maps:merge(maps:merge(Refs, Dead), Paired), work = Ended},
+    lists:foldl(fun add_monitor/2, Resumed,
+                [{{monitor, none, Id, Term}, Blame}
+                 || {{How, _, Id, Term}, Blame} <- Items, ?IS_MONITOR(How),
+                    not is_map_key(Id, Paired)]).
+
+%% They follow the saved mail, which may have the results. Only now is `trap_exit' restored.
+add_signals(_, #resumed{work = []} = Resumed) ->
+    Resumed;
+add_signals(Module, #resumed{work = Items, known = Known, refs = Refs} = Resumed) ->
+    {_, Traps} = process_info(self(), trap_exit),
+    Ended = [{unpack(Term, Refs), Item} || {{_, _, _, Term}, _} = Item <- Items],
+    Reports = quorate_tree_interrupted:report([Work || {Work, _} <- Ended], Traps),
+    ok = quorate_tree_interrupted:log(Module, Reports),
+    Hints = [{interrupted, [Type]} || #{told := nobody, type := Type} <- Reports],
+    Noted = Known#known{interrupted = Reports, hints = Hints ++ Known#known.hints},
+    lists:foldl(fun({Signal, Item}, Acc) -> add_message(Signal, Item, Acc) end,
+                Resumed#resumed{known = Noted},
+                [{Signal, Item} || {Work, Item} <- Ended,
+                                   Signal <- quorate_tree_interrupted:signals(Work, Traps)]).
+
 %% Internals: timers and mail
 
 arm({{How, At, Id, Term}, _} = Item, #resumed{known = Known, timeouts = Timeouts} = Resumed) ->
@@ -202,6 +257,12 @@ arm({{How, At, Id, Term}, _} = Item, #resumed{known = Known, timeouts = Timeouts
             expect({timeout, Type}, Item,
                    Resumed#resumed{timeouts = [{Type, max(Due, quorate_deadline:in(0)), Message}
                                                | Timeouts]});
+        {interval, {Ms, Message}} ->
+            Since = Due - ?ROUNDING_MS - Ms,
+            Wait = #wait{how = {lost, timer_module}, to = self(), message = none,
+                         detail = #interval{since = Since, ms = Ms, message = Message}},
+            Ref = quorate_tree_runtime:send_interval(Since, Ms, Message),
+            expect({message, Message}, Item, put_wait(Ref, Wait, Item, Resumed));
         {timeout, Message} ->
             ok = quorate_tree_timeout:start(Due, Id, Message),
             expect({message, Message}, Item, Resumed);
@@ -217,14 +278,22 @@ add_due({{How, At, Id, Term}, _} = Item, #resumed{known = Known, due = Due} = Re
     case {How, unpack(Term, Resumed#resumed.refs)} of
         {machine, {Type, _}} ->
             arm(Item, Resumed#resumed{due = [{timeout, Type} | Due]});
+        %% One tick stands for all that were missed, since its handler may cancel the interval.
+        {interval, {Ms, Message}} ->
+            Late = erlang:monotonic_time(millisecond) + Known#known.offset - At,
+            Next = At + Late + Ms - Late rem max(1, Ms),
+            arm({{interval, Next, Id, Term}, element(2, Item)},
+                add_message(Message, Item, Resumed));
         {timeout, Message} ->
             Idle = {idle, {At - Known#known.offset, Id, Message}},
             expect({message, Message}, Item, Resumed#resumed{due = [Idle | Due]});
         {_, Message} ->
-            Sent = {message,
-                     quorate_tree_waits_read:message(Id, #wait{how = How, message = Message})},
-            expect(Sent, Item, Resumed#resumed{due = [Sent | Due]})
+            add_message(quorate_tree_waits_read:message(Id, #wait{how = How, message = Message}),
+                        Item, Resumed)
     end.
+
+add_message(Message, Item, #resumed{due = Due} = Resumed) ->
+    expect({message, Message}, Item, Resumed#resumed{due = [{message, Message} | Due]}).
 
 put_wait(Ref, Wait, Item, #resumed{known = #known{waits = Before} = Known} = Resumed) ->
     Waits = Before#{Ref => Wait#wait{began = erlang:monotonic_time(nanosecond)}},

@@ -235,12 +235,10 @@ replace_entry({_, #proc{saved = Same}, #proc{saved = Same}}, Value) -> Value;
 replace_entry({Path, _, #proc{saved = New}}, Value) -> quorate_tree_value:replace(Path, New, Value).
 
 %% What a carried process adds to quorate_tree_report:summary/1, and to the format of the value.
-reported(#proc{saved = Entry, hints = Hints}, #tree{options = Options}) ->
-    Due = case Options of
-              #{wake_for_timers := true} -> quorate_tree_waits_stored:next_due(Entry);
-              #{} -> never
-          end,
-    {Hints, maps:get(format, Entry, 1), Due}.
+reported(#proc{saved = Entry, hints = Hints} = Proc, #tree{options = Options}) ->
+    Due = quorate_tree_spec:wakes_for_timers(Options)
+        andalso quorate_tree_waits_stored:next_due(Entry),
+    {Hints, maps:get(format, Entry, 1), Due, quorate_tree_report:awake(Proc)}.
 
 has_grown({_, #proc{saved = Old}, #proc{saved = New}}) ->
     maps:get(words, New, 0) > maps:get(words, Old, 0)

@@ -85,6 +85,8 @@ has_changed(_, _) -> false.
 
 save(_, #proc{rule = fresh} = Proc, _, _) ->
     Proc#proc{saved = none, problems = [], hints = []};
+save([_ | _], #proc{} = Proc, _, {#{durable := _}, _, _}) when ?IS_WORK(Proc) ->
+    Proc#proc{problems = [], saved = quorate_tree_value:identity(Proc)};
 save(_, #proc{kind = task} = Proc, _, _) ->
     Proc#proc{problems = [{task, []}]};
 save(Path, #proc{is_saved = true} = Proc, [], Known) ->
@@ -155,7 +157,7 @@ with_newer(Entry, Earlier) ->
     end.
 
 unless_kept(Problems, #proc{rule = keep}) ->
-    Handles = [pid, port, reference, timer, table, atomics, closure, link, monitor],
+    Handles = [pid, port, reference, timer, table, atomics, closure, link, monitor, resource],
     [Problem || {Reason, _} = Problem <- Problems, not lists:member(Reason, Handles)];
 unless_kept(Problems, _) ->
     Problems.
@@ -237,7 +239,7 @@ add({Key, _, Options, Encoded}, Earlier, Context, {Entry, Problems}) ->
 with_format(Packed, Entry) ->
     case quorate_tree_handles:format(Packed) of
         1 -> Entry;
-        2 -> Entry#{format => 2}
+        2 -> maps:merge(#{format => 2}, Entry)
     end.
 
 with_words({_, _, Words}, Entry) -> Entry#{words => Words + maps:get(words, Entry, 0)}.

@@ -207,7 +207,11 @@ status_ms(frozen, Until) -> quorate_deadline:timeout(Until).
 
 job(#proc{pid = Pid, rule = Rule}, Given, #tree{is_idle = IsIdle, options = Options}) ->
     Then = case IsIdle of true -> shrink; false -> keep end,
-    Mode = case quorate_tree_spec:carries_all(Options) of true -> Given; false -> state end,
+    Mode = case {quorate_tree_spec:is_durable(Options), quorate_tree_spec:carries_all(Options)} of
+               {true, _} -> {durable, Given};
+               {_, true} -> Given;
+               _ -> state
+           end,
     {Pid, fun(State) -> {Then, quorate_tree_process:read(Rule, Mode, State)} end}.
 
 guarded(Fun, Tree) ->
@@ -221,7 +225,11 @@ guarded(Fun, Tree) ->
 with_timeouts({ok, #{hints := Hints, timeout_hashes := Hashes} = Reading}, Proc, Ms) ->
     #proc{pid = Pid, module = Module, first = First} = Proc,
     try quorate_tree_otp:machine(Pid, Ms) of
-        #{timeouts := Timeouts, has_postponed := HasPostponed} = Machine ->
+        #{timeouts := Timeouts} = Machine ->
+            HasPostponed = case Reading of % in a durable tree a postponed call is an owed reply
+                               #{format := 3} -> not map_get(postpones_only_calls, Machine);
+                               #{} -> map_get(has_postponed, Machine)
+                           end,
             All = Hints ++ quorate_tree_extras:of_machine(Machine, Module, Hashes),
             {ok, quorate_tree_process:add_timeouts({Timeouts, HasPostponed}, First,
                                                    Reading#{hints := All})}

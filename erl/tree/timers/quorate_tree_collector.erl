@@ -115,6 +115,7 @@ init([]) ->
     {Trace, Patterns} = {quorate_tree_trace:new(), quorate_tree_trace:patterns()},
     _ = quorate_tree_trace:put_patterns(Patterns, Trace),
     ok = persistent_term:put(?MODULE, Trace),
+    ok = quorate_tree_work_table:new(),
     _ = erlang:send_after(?SWEEP_MS, self(), sweep),
     _ = erlang:send_after(?REPAIR_MS, self(), repair),
     {ok, #state{trace = Trace, patterns = Patterns, verified = quorate_deadline:now_ms()}}.
@@ -148,7 +149,18 @@ handle_cast({Pid, News}, #state{crashes = Crashes} = State) ->
 -spec handle_info(term(), #state{}) -> {noreply, #state{}} | {stop, normal, #state{}}.
 handle_info(Event, #state{observers = Observers} = State) when element(1, Event) =:= trace_ts ->
     _ = [Observer ! Event || Observer <- maps:keys(Observers)],
+    ok = quorate_tree_work_table:event(Event),
     {noreply, event(Event, State)};
+%% `check/3' also reports the work that ends at once.
+handle_info({{quorate_tree_work_table, Pid}, _, _, _, _}, #state{observers = Observers} = State) ->
+    _ = case map_size(Observers) of
+            0 -> quorate_tree_work_table:remove(Pid);
+            _ -> erlang:send_after(?ANSWER_MS, self(), {forget_work, Pid})
+        end,
+    {noreply, State};
+handle_info({forget_work, Pid}, State) ->
+    ok = quorate_tree_work_table:remove(Pid),
+    {noreply, State};
 handle_info({quorate_tree_crashes, _, process, Pid, Reason}, State) ->
     handle_cast({Pid, {exited, Reason}}, State);
 handle_info({'DOWN', _, process, Pid, _}, #state{observers = Before, named = Named} = State) ->

@@ -8,20 +8,23 @@
 %% processes, and the wrapper stores them before it exits.
 -module(quorate_tree_crashes).
 
--export([expect/2, event/1]).
--export([new/0, note/3, counts/2, only/2, add/2, limit/0]).
+-export([expect/2, event/1, was_read/0]).
+-export([new/0, note/3, counts/2, only/2, add/2, limit/0, signals/2, failed_signals/1]).
 
 -export_type([key/0, counts/0, news/0, crashes/0, expected/0]).
 
--type key() :: {quorate_tree:path(), Hash :: integer()}.
+-type key() :: {quorate_tree:path(), Hash :: integer() | {signals, SavedAt :: integer()}}.
 -type counts() :: #{key() => pos_integer()}.
 %% `must_stay': the process may not even finish on that message.
--type expected() :: #{{message | monitor | timeout, term()} => {key(), must_stay | may_finish}}.
--type news() :: {handles, Wrapper :: pid(), {key(), must_stay | may_finish}} | handled
+%% Nor may it on a `signal' of interrupted work.
+-type ending() :: must_stay | signal | may_finish.
+-type expected() :: #{{message | monitor | timeout, term()} => {key(), ending()}}.
+-type news() :: {handles, Wrapper :: pid(), {key(), ending()}} | handled
               | {exited, Reason :: term()}.
 
 -record(own, {wrapper :: pid(),
               expected :: expected(),
+              is_signal = false :: boolean(), % it handles the end of interrupted work
               handling = none :: {quorate_tree_init_timers:kind(), HasMail :: boolean()} | none}).
 
 -record(crashes, {counts = #{} :: #{Wrapper :: pid() => counts()},
@@ -38,6 +41,13 @@ limit() -> 3.
 -spec add(counts(), counts()) -> counts().
 add(Counts, More) -> maps:merge_with(fun(_, A, B) -> A + B end, Counts, More).
 
+%% @doc All signals of interrupted work share a key, so a process exits on at most one of them.
+-spec signals(quorate_tree:path(), SavedAt :: integer()) -> key().
+signals(Path, At) -> {Path, {signals, At}}.
+
+-spec failed_signals(counts()) -> [key()].
+failed_signals(Counts) -> lists:sort([Key || {_, {signals, _}} = Key <- maps:keys(Counts)]).
+
 %% In the restored process
 
 -spec expect(expected(), Wrapper :: pid()) -> ok.
@@ -48,6 +58,14 @@ event(Event) ->
     case get(?KEY) of
         undefined -> ok;
         Own -> keep(event(Event, Own))
+    end.
+
+%% @doc A durable tree reads a process right after its message. A later exit has another cause.
+-spec was_read() -> ok.
+was_read() ->
+    case get(?KEY) of
+        #own{is_signal = true} = Own -> keep(handled(Own));
+        _ -> ok
     end.
 
 %% In the collector
@@ -94,7 +112,7 @@ of_tree(Wrapper, Map) -> maps:get(Wrapper, Map, #{}).
 
 count(handled, {Key, _}, Counts) -> maps:remove(Key, Counts);
 count({exited, killed}, _, Counts) -> Counts;
-count({exited, _}, {Key, must_stay}, Counts) -> Counts#{Key => limit()};
+count({exited, _}, {Key, Ending}, Counts) when Ending =/= may_finish -> Counts#{Key => limit()};
 count({exited, shutdown}, _, Counts) -> Counts;
 count({exited, _}, {Key, _}, Counts) -> add(Counts, #{Key => 1}).
 
@@ -116,7 +134,8 @@ event({_, Message} = Event, #own{wrapper = Wrapper, expected = Expected} = Own) 
     case {take(Event, Expected), Own#own.handling} of
         {{Carried, Rest}, _} ->
             ok = quorate_tree_collector:tell({handles, Wrapper, Carried}),
-            Own#own{expected = Rest, handling = {Kind, false}};
+            Own#own{expected = Rest, handling = {Kind, false},
+                    is_signal = element(2, Carried) =:= signal};
         %% The next step of a countdown, or of a chain of messages.
         {error, {Last, HasMail}} when Last =:= Kind; HasMail -> Own;
         {error, _} -> handled(Own)

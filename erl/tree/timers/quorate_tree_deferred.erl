@@ -5,7 +5,7 @@
 %% timer, unless the first was canceled, and its state gets the new reference.
 -module(quorate_tree_deferred).
 
--export([send_after/2, take/0]).
+-export([send_after/2, after_restore/2, take/0]).
 
 -include("../quorate_tree.hrl").
 -include("../quorate_tree_waits.hrl").
@@ -23,6 +23,13 @@ send_after(Ms, Message) ->
         released -> erlang:send_after(Ms, self(), Message);
         Timers -> defer(Ms, Message, Timers)
     end.
+
+%% @doc Runs a function in the calling server once the tree has its states.
+-spec after_restore(Wrapper :: pid(), fun((State :: term()) -> term())) -> ok.
+after_restore(Wrapper, Fun) ->
+    Server = self(),
+    _ = spawn(fun() -> await_restore(Wrapper, Server, Fun) end),
+    ok.
 
 -spec take() -> #{reference() => #wait{}}.
 take() ->
@@ -55,15 +62,14 @@ begin_waiting(none) ->
     _ = put(?KEY, released),
     released;
 begin_waiting(Wrapper) ->
-    Server = self(),
-    _ = spawn(fun() -> await_restore(Wrapper, Server) end),
+    ok = after_restore(Wrapper, fun release/1),
     [].
 
-await_restore(Wrapper, Server) ->
+await_restore(Wrapper, Server, Fun) ->
     Request = {?TAG, {run, {erlang, node, []}}, false, ?WAIT_MS},
     try gen_server:call(Wrapper, Request, infinity) of
-        {?TAG, {ok, _}} -> quorate_tree_otp:send_function(Server, fun release/1);
-        _ -> await_restore(Wrapper, Server)
+        {?TAG, {ok, _}} -> quorate_tree_otp:send_function(Server, Fun);
+        _ -> await_restore(Wrapper, Server, Fun)
     catch
         exit:_ -> ok % the server ends with its tree
     end.

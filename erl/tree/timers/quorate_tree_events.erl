@@ -5,7 +5,7 @@
 -module(quorate_tree_events).
 
 -export([add/2, put/3, prune/2, canceled/3, listed/1, due/2, references/2, tokens/1]).
--export([caller/1, process/1, hint/2]).
+-export([caller/1, process/1, hint/2, monitors/1]).
 
 -include("../quorate_tree_otp.hrl").
 -include("../quorate_tree_waits.hrl").
@@ -28,9 +28,9 @@ add({_, _, call, {rand, seed, _}, How, _}, Events) when How =:= seeded; How =:= 
     Events#events{generator = How};
 add({_, _, call, ?LOOP_FUNCTION, Loop, _}, Events) ->
     Events#events{loop = quorate_tree_otp:loop(Loop)};
-add({_, _, call, Function, {Args, Caller}, _}, #events{calls = Calls} = Events)
+add({_, _, call, Function, {Args, Caller}, Now}, #events{calls = Calls} = Events)
   when is_list(Args) ->
-    Events#events{calls = Calls#{Function => {Args, caller(Caller)}}};
+    Events#events{calls = Calls#{Function => {Args, caller(Caller), Now}}};
 add({_, _, call, {timer, cancel, _}, {_, Ref}, Now}, Events) ->
     remove(Ref, Now, Events);
 %% The process checks its timers and monitors itself, so it can do without these in `removed'.
@@ -41,9 +41,9 @@ add({_, _, call, {erlang, _, _}, Ref, Now}, Events) when is_reference(Ref) ->
     remove(Ref, Now, Events);
 add({_, Pid, return_from, {Module, Name, _} = Function, Result, Now}, Before)
   when is_map_key(Function, Before#events.calls) ->
-    {{Args, Caller}, Calls} = maps:take(Function, Before#events.calls),
+    {{Args, Caller, Called}, Calls} = maps:take(Function, Before#events.calls),
     Events = Before#events{calls = Calls},
-    case effect({Module, Name, Args}, Result, Caller, Now) of
+    case effect({Module, Name, Args}, Result, Caller, {Pid, Called, Now}) of
         {Key, #wait{} = Wait} -> put(Key, Wait#wait{began = Now}, with_history(Pid, Wait, Events));
         {Key, removed} -> remove(Key, Now, Events);
         none -> Events
@@ -70,7 +70,7 @@ put(Key, #wait{how = How} = Given, #events{waits = Waits, room = Room} = Events)
                {lost, _} -> Given#wait{message = Events#events.cause};
                _ -> Given
            end,
-    Events#events{waits = Waits#{Key => Wait}, room = Room - 1}.
+    Events#events{waits = Waits#{Key => Wait#wait{cause = Events#events.cause}}, room = Room - 1}.
 
 -spec hint(quorate_tree_value:problem(), #events{}) -> #events{}.
 hint(Hint, #events{hints = Hints} = Events) -> Events#events{hints = lists:usort([Hint | Hints])}.
@@ -85,6 +85,8 @@ prune(Pid, #events{waits = Before, ended = Ended} = Events) ->
     Own = [Ref || {Key, Wait} <- Over, Ref <- references(Key, Wait)] ++ Ended,
     {Newer, Older} = lists:split(min(?ENDED_MAX, length(Own)), Own),
     Events#events{waits = Waits, ended = Newer, room = max(?ROOM_MIN, map_size(Waits)),
+                  demonitored = lists:sublist(monitors(Over) ++ Events#events.demonitored,
+                                              ?ENDED_MAX),
                   older = quorate_tree_ended:add(Older, Events#events.older)}.
 
 %% @doc Notes the end of a wait at a time in nanoseconds. Canceling a fired timer changes nothing.
@@ -108,8 +110,11 @@ due(Now, Ms) -> erlang:convert_time_unit(Now, nanosecond, millisecond) + 1 + Ms.
 %% @doc Returns the references that are only ids once a wait has ended.
 -spec references(Key :: term(), #wait{}) -> [reference()].
 references(Ref, #wait{how = How, message = Message}) when ?IS_TIMER(How) -> [Ref | tokens(Message)];
-references(Ref, #wait{how = How}) when ?IS_MONITOR(How) -> [Ref];
+references(Ref, #wait{how = How, detail = none}) when ?IS_MONITOR(How) -> [Ref];
 references(_, _) -> [].
+
+-spec monitors([{Key :: term(), #wait{}}]) -> [reference()].
+monitors(Waits) -> [Ref || {Ref, #wait{how = How}} <- Waits, ?IS_MONITOR(How)].
 
 %% @doc Returns the references by which a process recognizes the message of its current timer. One
 %% beside a pid is a caller's address instead.
@@ -125,9 +130,10 @@ process({Name, Node}) when Node =:= node() -> whereis(Name);
 process(Other) -> Other.
 
 %% @doc The calls of a `library' are left out. Quorate itself adds the timers that it restores.
--spec caller(Function :: term()) -> user | behaviour | library.
+-spec caller(Function :: term()) -> user | behaviour | request | library.
 caller({Module, _, _}) when ?SETS_TIMEOUTS(Module) -> behaviour;
 caller({quorate_tree_deferred, send_after, _}) -> user;
+caller({?CALL_MODULE, do_send_request, _}) -> request;
 caller({?CALL_MODULE, _, _}) -> library;
 caller({Module, _, _}) when is_atom(Module) ->
     case atom_to_binary(Module) of
@@ -144,32 +150,64 @@ marked(_, Events) -> Events.
 
 effect(_, _, library, _) ->
     none;
-effect({erlang, How, [Time, To, Message | Options]}, Ref, Caller, Now) when ?IS_TIMER(How) ->
+effect({erlang, How, [Time, To, Message | Options]}, Ref, Caller, {_, _, Now})
+  when ?IS_TIMER(How) ->
     Due = case lists:member({abs, true}, lists:append(Options)) of
               true -> Time;
               false -> due(Now, Time)
           end,
     {Ref, #wait{how = case Caller of user -> How; _ -> Caller end, to = To, message = Message,
                 due = Due}};
-effect({erlang, monitor, [_, To | Options]}, Ref, user, _) ->
-    Tag = proplists:get_value(tag, lists:append(Options), 'DOWN'),
-    {Ref, #wait{how = monitor, to = To, message = Tag}};
-effect({timer, _, [Ms | _]}, {ok, {once, Ref}}, _, Now) ->
-    {Ref, #wait{how = {lost, timer_module}, due = due(Now, Ms)}};
-effect({timer, _, _}, {ok, {interval, Ref}}, _, _) ->
-    {Ref, #wait{how = {lost, timer_module}}};
-effect({'Elixir.Registry', register, [Registry, Key, _]}, {ok, _}, _, _) ->
-    {{Registry, Key}, #wait{how = {lost, registry_key}}};
-effect({'Elixir.Registry', unregister, [Registry, Key]}, _, _, _) ->
-    {{Registry, Key}, removed};
-effect({pg, Name, [_, _] = Args}, Result, Caller, Now) ->
-    effect({pg, Name, [pg | Args]}, Result, Caller, Now);
-effect({pg, join, [Scope, Group, _]}, _, _, _) ->
-    {{Scope, Group}, #wait{how = {lost, registry_key}}};
-effect({pg, leave, [Scope, Group, _]}, _, _, _) ->
-    {{Scope, Group}, removed};
+effect({erlang, monitor, [Type, To | Given]}, Ref, Caller, _)
+  when Caller =/= behaviour, Type =/= time_offset ->
+    Options = lists:append(Given),
+    Detail = case {Caller, Type, lists:keydelete(tag, 1, Options)} of
+                 {request, _, _} -> request;
+                 {_, process, []} -> none;
+                 _ -> of_work
+             end,
+    {Ref, #wait{how = monitor, to = To, message = tag(Options), detail = Detail}};
+effect({erlang, spawn_opt, [Options]}, {Pid, Ref}, _, _) ->
+    Tag = tag([Option || {monitor, OfMonitor} <- Options, Option <- OfMonitor]),
+    {Ref, #wait{how = monitor, to = Pid, message = Tag, detail = of_work}};
+effect({timer, send_interval, [Ms, Message]}, Result, Caller, {Pid, _, _} = Context) ->
+    effect({timer, send_interval, [Ms, Pid, Message]}, Result, Caller, Context);
+effect({timer, send_interval, [Ms, To, Message]}, {ok, {interval, Ref}}, _, {_, Called, _}) ->
+    Since = erlang:convert_time_unit(Called, nanosecond, millisecond),
+    {Ref, #wait{how = {lost, timer_module}, to = To,
+                detail = #interval{since = Since, ms = Ms, message = Message}}};
+effect({timer, Name, [Ms | Args]}, {ok, {Type, Ref}}, _, {_, _, Now})
+  when Type =:= once; Type =:= interval ->
+    {Ref, #wait{how = {lost, timer_module}, to = [Name | lists:filter(fun erlang:is_atom/1, Args)],
+                due = case Type of once -> due(Now, Ms); interval -> never end}};
+effect({'Elixir.Registry', Name, [Registry, Key | Args]}, Result, _, _) ->
+    case {Name, Result} of
+        {register, {ok, _}} -> subscription({Registry, Key}, {key, {registered, hd(Args)}});
+        {unregister, _} -> {{Registry, Key}, removed};
+        {unregister_match, _} -> subscription({Registry, Key}, {key, changed});
+        {update_value, {_, Old}} when element(1, Result) =/= Old ->
+            subscription({Registry, Key}, {key, changed});
+        _ -> none
+    end;
+effect({pg, Name, [_, _] = Args}, Result, Caller, Context) ->
+    effect({pg, Name, [pg | Args]}, Result, Caller, Context);
+effect({pg, Name, [Scope, Group, Members]}, _, _, {Pid, _, _}) ->
+    case {lists:usort(lists:flatten([Members])), Name} of
+        {[Pid], _} ->
+            %% It may have joined twice, or again since.
+            case Name =:= join orelse lists:member(Pid, pg:get_local_members(Scope, Group)) of
+                true -> subscription({Scope, Group}, {group, changed});
+                false -> {{Scope, Group}, removed}
+            end;
+        {_, join} -> subscription({Scope, Group, others}, none);
+        {_, leave} -> {{Scope, Group, others}, removed}
+    end;
 effect(_, _, _, _) ->
     none.
+
+tag(MonitorOptions) -> proplists:get_value(tag, MonitorOptions, 'DOWN').
+
+subscription(Key, Detail) -> {Key, #wait{how = {lost, registry_key}, detail = Detail}}.
 
 with_history(Pid, #wait{how = How, to = To, message = Message}, #events{history = History} = Events)
   when ?IS_TIMER(How), To =:= Pid orelse is_atom(To) ->
@@ -179,8 +217,11 @@ with_history(_, _, Events) ->
 
 remove(Key, Now, #events{waits = Waits, ended = Ended, removed = Removed} = Events) ->
     case maps:take(Key, Waits) of
+        {#wait{detail = {_, _}}, Rest} -> % the process may know an earlier registration
+            remove(Key, Now, Events#events{waits = Rest});
         {Wait, Rest} ->
-            Events#events{waits = Rest, ended = references(Key, Wait) ++ Ended,
+            Events#events{demonitored = monitors([{Key, Wait}]) ++ Events#events.demonitored,
+                          waits = Rest, ended = references(Key, Wait) ++ Ended,
                           history = canceled(Wait, Now, Events#events.history)};
         error when map_size(Removed) < ?REMOVED_MAX ->
             Events#events{removed = Removed#{Key => Now}};
@@ -196,7 +237,8 @@ ended_monitors(Pid, Waits) ->
                           undefined -> #{}
                       end,
             [Each || {_, #wait{to = To}} = Each <- Monitors,
-                     not is_map_key({process, listed(To)}, Running)];
+                     not is_map_key({process, listed(To)}, Running),
+                     not is_map_key({port, To}, Running)];
         _ ->
             []
     end.

@@ -11,15 +11,19 @@
 
 -export_type([trace/0, pattern/0]).
 
+-include("../quorate_tree_otp.hrl").
+
 -type trace() :: {Tracer :: pid(), Session :: term() | none}.
 -type pattern() :: {mfa(), MatchSpec :: [tuple()]}.
 
--define(FLAGS, [call, arity, monotonic_timestamp, set_on_spawn]).
+-define(FLAGS, [call, arity, monotonic_timestamp, procs, set_on_spawn]).
 -define(CALLS, [{erlang, send_after}, {erlang, start_timer}, {timer, send_after},
                 {timer, send_interval}, {timer, apply_after}, {timer, apply_interval},
                 {timer, apply_repeatedly}, {timer, exit_after}, {timer, kill_after},
                 {'Elixir.Registry', register}, {'Elixir.Registry', unregister}, {pg, join},
-                {pg, leave}]).
+                {pg, leave}, {'Elixir.Registry', update_value},
+                {'Elixir.Registry', unregister_match}]).
+-define(TASKS, [async, async_nolink, start_child]).
 
 %% @doc Makes the calling process a tracer.
 -spec new() -> trace().
@@ -44,6 +48,8 @@ patterns() ->
               || {Head, _, _} <- First],
     _ = code:ensure_loaded(rand),
     Seeded = {'_', [], [{message, seeded}]},
+    WithAlias = {'_', [], [{message, false}, list_to_tuple(['andalso', {'not', IsCall} | Call])]},
+    SpawnOptions = [{message, {{['$1'], {caller}}}}, {return_trace}],
     Started = [{'_', [], [{message, started}]}],
     Probe = {['_', ?MODULE, '$1'], [], [{message, {{probe, '$1'}}}]},
     [{{Module, Name, Arity}, case {Module, Name, Arity} of
@@ -52,9 +58,13 @@ patterns() ->
                              end}
      || {Module, Name} <- ?CALLS, code:ensure_loaded(Module) =:= {module, Module},
         Arity <- lists:seq(1, 4), erlang:function_exported(Module, Name, Arity)]
-        ++ [{{erlang, monitor, 2}, [{[process, '_'], [], Call}]},
+        ++ [{{?TASK_SUPERVISOR, Name, Arity}, [{'_', [], [{message, false}, {return_trace}]}]}
+            || {module, _} <- [code:ensure_loaded(?TASK_SUPERVISOR)], Name <- ?TASKS,
+               Arity <- lists:seq(2, 5), erlang:function_exported(?TASK_SUPERVISOR, Name, Arity)]
+        ++ [{{erlang, monitor, 2}, [{[Type, '_'], [], Call} || Type <- [process, port]]},
+            {{erlang, spawn_opt, 4}, [{['_', '_', '_', '$1'], [], SpawnOptions}]},
             {{erlang, monitor, 3}, [{[process, '_', Options], [], Call}
-                                    || Options <- [[], [{tag, '_'}]]]},
+                                    || Options <- [[], [{tag, '_'}]]] ++ [WithAlias]},
             {{erlang, demonitor, 1}, First}, {{erlang, demonitor, 2}, Unless},
             {{erlang, cancel_timer, 1}, First}, {{erlang, cancel_timer, 2}, First},
             {{timer, cancel, 1}, First}, {{?MODULE, mark, 1}, First},
@@ -133,6 +143,7 @@ mark(_, _) -> ok.
 %% OTP 25 lacks the module.
 session(Function, Args) -> apply(trace, Function, Args).
 
+is_free({erlang, spawn_opt, _} = Spawn, {_, none} = Trace) -> info(Spawn, traced, Trace) =:= false;
 is_free(Function, {_, none} = Trace) -> info(Function, all, Trace) =:= false;
 is_free(_, _) -> true.
 
@@ -153,7 +164,9 @@ put_pattern(Function, Match, {_, none}) -> erlang:trace_pattern(Function, Match,
 put_pattern(Function, Match, {_, Session}) ->
     session(function, [Session, Function, Match, scope(Function)]).
 
-%% `rand' seeds itself by a local call.
+%% `rand' seeds itself by a local call. Only a local pattern leaves room for the meta trace of
+%% quorate_process_index.
+scope({erlang, spawn_opt, _}) -> [local];
 scope({rand, _, _}) -> [local];
 scope(_) -> [].
 

@@ -6,6 +6,7 @@
 
 -export([first/1, event/1, update/0, keep/1, read/2, with_used/3, release/0]).
 -export([listen/0, sent/0, drop/1, is_own/1, message/2, cancel/2, is_unseeded/0]).
+-export([set_durable/1, is_durable/0]).
 
 -export_type([item/0, reading/0]).
 
@@ -23,7 +24,7 @@
 %% they belong to an item. `tied' has the processes with a link, or a monitor that isn't carried.
 -type reading() :: #{items := [item()], history := map(), own := #{reference() => true},
                      tied := #{term() => true}, deadlines := #{Type :: term() => integer()},
-                     hints := [quorate_tree_value:problem()]}.
+                     hints := [quorate_tree_value:problem()], atom() => term()}.
 
 -define(KEY, '$quorate_tree_waits').
 -define(CAUSE, '$quorate_tree_cause').
@@ -49,6 +50,8 @@ first(Wrapper) ->
     _ = Due =/= [] andalso put(?CAUSE, {none, quorate_tree_init_timers:of_init(History)}),
     ok = keep(#known{wrapper = Wrapper, generation = Generation, waits = Waits, started = Now,
                      ended = Events#events.ended, history = History,
+                     begun = quorate_tree_init_waits:new(Waits), hooked = Now,
+                     returned = min(Now, Events#events.started),
                      older = [Events#events.older] -- [none],
                      is_unseeded = Events#events.generator =:= unseeded}),
     maps:keys(Timers).
@@ -60,6 +63,7 @@ event(other) ->
 event(Event) ->
     ok = quorate_tree_timeout:event(Event),
     ok = quorate_tree_crashes:event(Event),
+    ok = quorate_tree_work:event(Event),
     case get(?CAUSE) of
         {Last, Unseen} when Event =/= done -> _ = put(?CAUSE, mark_cause(Event, Last, Unseen)), ok;
         _ -> ok
@@ -86,6 +90,14 @@ keep(Known) ->
     _ = put(?KEY, Known),
     ok.
 
+%% @doc Selects the rules for the next readings.
+-spec set_durable(quorate_tree_durable_read:context() | false) -> ok.
+set_durable(false) -> keep((get(?KEY))#known{durable = false, dead_monitors = []});
+set_durable(Context) -> keep((get(?KEY))#known{durable = Context}).
+
+-spec is_durable() -> boolean().
+is_durable() -> (get(?KEY))#known.durable =/= false.
+
 %% @doc `resting': the reading counts only if the mailbox is empty. `unused': nothing is carried.
 -spec read(frozen | resting | unused, FirstMonitors :: [term()]) -> reading().
 read(Mode, FirstMonitors) ->
@@ -94,7 +106,9 @@ read(Mode, FirstMonitors) ->
                    unused -> [];
                    _ -> quorate_tree_timeout:read(Loop, Seen)
                end,
-    case process_info(self(), [monitors, links]) of
+    case Known#known.durable =:= false andalso process_info(self(), [monitors, links]) of
+        false ->
+            read(Mode, FirstMonitors, Timeouts, quorate_tree_durable_read:prepare(Known));
         %% Most servers wait for nothing, and each saved call reads one.
         [{_, []}, {_, Links}] when Mode =/= frozen, Seen =:= #{}, Ended =:= [], Timeouts =:= [] ->
             ok = keep(Known),
@@ -108,14 +122,15 @@ read(Mode, FirstMonitors, Timeouts, #known{waits = Seen} = Updated) ->
     Offset = Updated#known.offset + ?ROUNDING_MS,
     Sorted = lists:sort([{Due, Began, Key, Wait}
                          || {Key, #wait{due = Due, began = Began} = Wait} <- maps:to_list(Seen)]),
-    {Running, Links, Monitors, Messages} = look([{Key, Wait} || {_, _, Key, Wait} <- Sorted], Mode),
-    Known = without_ended(Running, Updated),
+    {All, Links, Monitors, Messages} = look([{Key, Wait} || {_, _, Key, Wait} <- Sorted], Mode),
+    Known = without_ended(All, Updated),
     ok = keep(Known),
-    Mail = quorate_tree_timeout:without_own([Each || Each <- Messages, is_mail(Each, Seen)]),
+    Mail = quorate_tree_timeout:without_own([Each || Each <- Messages, is_mail(Each, Updated)]),
+    {Traced, {Further, Running, Hints, Reading}} = by_rules(All, {Links, Mail}, Known),
     Timers = [Each || {_, Wait} = Each <- Running, is_own(Wait)],
     ok = cancel_at_exit([Ref || {Ref, #wait{to = To}} <- Timers, is_atom(To), Mode =/= unused]),
     Untraced = Monitors -- [quorate_tree_events:listed(To)
-                            || {_, #wait{how = How, to = To}} <- Running, ?IS_MONITOR(How)],
+                            || {_, #wait{how = How, to = To}} <- Traced, ?IS_MONITOR(How)],
     Awaited = Mail ++ [Message || {_, #wait{message = Message}} <- Timers],
     Items = [{mail, none, none, Message} || Message <- Mail]
         ++ [{How, Due + Offset, Ref, Message}
@@ -123,22 +138,40 @@ read(Mode, FirstMonitors, Timeouts, #known{waits = Seen} = Updated) ->
         ++ [{timeout, Due + Offset, Ms, Message} || {Due, Ms, Message} <- Timeouts]
         ++ [{How, none, Ref, {To, Tag}}
             || {Ref, #wait{how = How, to = To, message = Tag}} <- Running, ?IS_MONITOR(How)]
-        ++ [{monitor, none, none, {To, 'DOWN'}} || To <- Untraced -- FirstMonitors],
-    #{items => [{How, Due, Id, quorate_tree_terms:encode(Term)}
+        ++ [{monitor, none, none, {To, 'DOWN'}} || To <- Untraced -- FirstMonitors]
+        ++ Further,
+    Reading#{
+      items => [{How, Due, Id, quorate_tree_terms:encode(Term)}
                 || {How, Due, Id, Term} <- Items, Mode =/= unused],
       history => history(Known), tied => maps:from_keys(Links ++ Untraced, true),
       own => maps:from_keys([Ref || {_, _, Ref, _} <- Items, is_reference(Ref)]
                             ++ [Ref || {_, #wait{message = Term}} <- Timers,
                                        Ref <- quorate_tree_events:tokens(Term)]
-                            ++ Known#known.ended, true),
+                            ++ Known#known.dead_monitors ++ Known#known.ended, true),
       deadlines => maps:from_list([{Type, Due + Offset}
                                    || {Due, _, _, #wait{how = behaviour, message = Type}}
                                           <- Sorted]),
-      hints => lists:usort(Known#known.hints ++ losses(Running, Awaited, Known))}.
+      hints => lists:usort(Hints ++ Known#known.hints ++ losses(Running, Awaited, Known))}.
+
+by_rules(All, _, #known{durable = false}) ->
+    Running = [Each || {_, #wait{how = How, detail = Detail}} = Each <- All,
+                       Detail =:= none orelse not ?IS_MONITOR(How)],
+    {Running, {[], Running, [], #{}}};
+by_rules(All, Signals, Known) ->
+    {All, quorate_tree_durable_read:read(All, Signals, Known)}.
 
 %% @doc Forgets the references that occur in none of these terms and tables any more.
 -spec with_used([quorate_tree_terms:encoded()], Public :: [ets:tid()], reading()) -> reading().
-with_used(Terms, Public, Reading) -> with_used(Terms, Public, (get(?KEY))#known.older, Reading).
+with_used(Terms, Public, Reading) ->
+    #known{older = Older, dead_monitors = Dead} = get(?KEY),
+    with_dead_monitors(Dead, with_used(Terms, Public, Older, Reading)).
+
+with_dead_monitors([], Reading) ->
+    Reading;
+with_dead_monitors(Refs, #{own := Own, history := History} = Reading) ->
+    Used = lists:usort([Ref || Ref <- Refs, is_map_key(Ref, Own)]),
+    ok = keep((get(?KEY))#known{dead_monitors = Used}),
+    Reading#{history := History#{dead_monitors := Used}}.
 
 with_used(_, _, [], #{own := None} = Reading) when map_size(None) =:= 0 ->
     Reading;
@@ -194,15 +227,16 @@ sent() ->
 %% if a sibling called it from `terminate'. Returns the number of messages that came too late.
 -spec drop(SavedMail :: non_neg_integer()) -> non_neg_integer().
 drop(Count) ->
-    #known{waits = Waits} = get(?KEY),
+    #known{waits = Waits} = Known = get(?KEY),
     ok = quorate_tree_timeout:cancel(),
     _ = [cancel(Ref, Wait) || {Ref, Wait} <- maps:to_list(Waits), is_own(Wait)],
     _ = [erlang:demonitor(Ref, [flush]) || {Ref, #wait{how = monitor, to = To}}
                                                <- maps:to_list(Waits), not is_local(To)],
-    Mail = [Each || Each <- quorate_tree_mailbox:messages(), is_mail(Each, Waits)],
+    Mail = [Each || Each <- quorate_tree_mailbox:messages(), is_mail(Each, Known)],
     {Saved, Late} = lists:split(min(Count, length(Mail)), Mail),
     _ = [receive Message -> ok after 0 -> ok end || Message <- Saved],
-    length(Late).
+    Ticks = [Tick || is_durable(), #wait{detail = #interval{message = Tick}} <- maps:values(Waits)],
+    length([Message || Message <- Late, not lists:member(Message, Ticks)]).
 
 %% @doc Returns whether the calling process has set this timer for itself.
 -spec is_own(#wait{}) -> boolean().
@@ -278,6 +312,7 @@ add_events(#events{waits = New, removed = Removed, ended = Ended} = Events,
     History = maps:fold(Cancel, Known#known.history, Gone),
     Known#known{waits = maps:merge(maps:without(maps:keys(Gone), Waits), New),
                 ended = references(Gone) ++ Ended ++ Known#known.ended,
+                dead_monitors = dead_monitors(Gone, Events#events.demonitored, Known),
                 older = [Events#events.older | Known#known.older] -- [none],
                 hints = lists:usort(Events#events.hints ++ Known#known.hints),
                 is_unseeded = case Events#events.generator of
@@ -299,6 +334,11 @@ with_offset(#known{offset = Before} = Known) ->
             Known
     end.
 
+dead_monitors(_, _, #known{durable = false}) ->
+    [];
+dead_monitors(Gone, More, #known{dead_monitors = Earlier}) ->
+    quorate_tree_events:monitors(maps:to_list(Gone)) ++ More ++ Earlier.
+
 references(Waits) ->
     [Ref || {Key, Wait} <- maps:to_list(Waits), Ref <- quorate_tree_events:references(Key, Wait)].
 
@@ -318,7 +358,7 @@ look_again(Waits, Mode) ->
     case [Each || {_, #wait{due = Due}} = Each <- Waits, Due =< Soon, not is_running(Each)] of
         [] ->
             Monitors = [Target || {process, Target} <- Listed],
-            Counts = maps:groups_from_list(fun(Target) -> Target end, Monitors),
+            Counts = maps:groups_from_list(fun({_, Target}) -> Target end, Listed),
             {Running, _} = lists:foldr(fun if_listed/2, {[], Counts}, Waits),
             {Running, Links, Monitors, proplists:get_value(messages, Mailbox, [])};
         Fired ->
@@ -346,6 +386,7 @@ without_ended(Running, #known{waits = Seen, history = History} = Known) ->
     Gone = maps:without(maps:keys(Waits), Seen),
     Now = erlang:monotonic_time(nanosecond),
     Known#known{waits = Waits, ended = references(Gone) ++ Known#known.ended,
+                dead_monitors = dead_monitors(Gone, [], Known),
                 history = maps:fold(fun(_, Wait, Acc) ->
                                             quorate_tree_events:canceled(Wait, Now, Acc)
                                     end, History, Gone)}.
@@ -354,10 +395,12 @@ is_in_mailbox({Ref, #wait{due = Due} = Wait}) ->
     Due =< quorate_deadline:in(1)
         andalso lists:member(message(Ref, Wait), quorate_tree_mailbox:messages()).
 
-%% A durable timer stays stored until it is handled, and links aren't carried.
+%% A durable timer stays stored until it is handled, and only a durable tree carries links.
 is_mail({quorate_timer, _, _}, _) -> false;
-is_mail({'EXIT', _, _}, _) -> false;
-is_mail({timeout, Ref, _}, Waits) when (map_get(Ref, Waits))#wait.how =:= behaviour -> false;
+is_mail({'EXIT', From, _}, #known{durable = Durable}) ->
+    Durable =/= false andalso process_info(self(), parent) =/= {parent, From};
+is_mail({timeout, Ref, _}, #known{waits = Waits})
+  when (map_get(Ref, Waits))#wait.how =:= behaviour -> false;
 is_mail(Message, _) -> quorate_tree_otp:is_mail(Message).
 
 %% `terminate' may stop a process of the sandbox, and wait for its `DOWN'.
@@ -366,6 +409,9 @@ is_local(To) -> not is_pid(To) orelse node(To) =:= node() andalso is_process_ali
 cancel_at_exit([]) -> ok;
 cancel_at_exit(Timers) -> quorate_tree_collector:tell({named, Timers}).
 
+history(#known{durable = #{}, history = History} = Known) ->
+    maps:merge(quorate_tree_init_timers:stored(History),
+               (quorate_tree_init_waits:stored(Known))#{dead_monitors => []});
 history(#known{history = History, hints = Hints}) ->
     Stored = quorate_tree_init_timers:stored(History),
     case {lists:keymember(untraced, 1, Hints), quorate_tree_timeout:outcome()} of
@@ -374,6 +420,9 @@ history(#known{history = History, hints = Hints}) ->
         {false, Outcome} -> Stored#{timeout => Outcome}
     end.
 
+losses(Running, _, #known{durable = #{}, begun = Begun}) ->
+    [{Reason, []} || {Key, Wait} <- Running, not is_map_key(Key, Begun),
+                     Reason <- loss(Wait#wait{message = none}, [], #{})];
 losses(Running, Awaited, #known{started = Started, history = History}) ->
     [{Reason, []} || {_, #wait{began = Began} = Wait} <- Running, Began > Started,
                      Reason <- loss(Wait, Awaited, History)]

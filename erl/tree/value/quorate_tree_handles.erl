@@ -5,7 +5,7 @@
 -module(quorate_tree_handles).
 
 -export([names/1, counterparts/1, pack/3, names_in/1, resolve/2, unpack/2, is_ready/2]).
--export([translate/2]).
+-export([translate/2, vm/0]).
 -export([processes_in/1, add_absent/1, named/2, rewrite/2, new_dead_pid/0, format/1]).
 
 -export_type([name/0, names/0, counterparts/0, context/0]).
@@ -17,12 +17,13 @@
               | {made, quorate_tree:path(), quorate_tree_terms:place()} % by that `init'
               | {function, [{module(), Checksum :: integer()}]} | regex | wrapper | dead
               | {relay, Address :: term()} % from a lookup of another tree; it ends with its node
+              | {work, Vm :: integer()}    % only in a durable tree: see quorate_tree_interrupted
               | own       % a reference of a timer or monitor of this process, or an id in a timer
               | outside.  % a pid that stays as it is
-%% With the key `outside', pids from outside the tree can be named.
+%% With the key `outside', pids from outside the tree can be named, and with `durable' work.
 -type names() :: #{Handle :: term() => name()}.
 -type context() :: {quorate_tree:path(), #proc{}, names()}.
--type counterparts() :: #{name() => Handle :: term()}.
+-type counterparts() :: #{name() | {ended, Work :: term()} => Handle :: term()}.
 
 %% @doc A tree that gets `carry => state' while it has outside pids or references of timers goes on
 %% saving those as they are. Otherwise it would lose all its changes from then on.
@@ -31,9 +32,21 @@ names(#tree{options = Options} = Tree) ->
     HasOutside = quorate_tree_spec:carries_all(Options)
         orelse [Pid || #proc{pid = Pid, saved = #{format := 2}} <- quorate_tree_walk:procs(Tree)]
                    =/= [],
-    case HasOutside andalso not quorate_tree_host:is_isolated() of
-        true -> maps:from_list([{outside, outside} | pairs(Tree)]);
-        false -> maps:from_list(pairs(Tree))
+    Flags = [{outside, HasOutside andalso not quorate_tree_host:is_isolated()},
+             {durable, quorate_tree_spec:is_durable(Options)}],
+    maps:from_list([{Flag, outside} || {Flag, true} <- Flags] ++ pairs(Tree)).
+
+%% @doc Returns a number for this run of the virtual machine, since those without a name all have
+%% the same pids.
+-spec vm() -> integer().
+vm() ->
+    case persistent_term:get({?MODULE, vm}, none) of
+        none ->
+            Started = erlang:system_info(start_time) + erlang:time_offset(),
+            ok = persistent_term:put({?MODULE, vm}, Started),
+            Started;
+        Started ->
+            Started
     end.
 
 -spec counterparts(#tree{}) -> counterparts().
@@ -113,7 +126,7 @@ unpack(Bytes, _) ->
 is_ready(Packed, Counterparts) ->
     lists:all(fun(Name) when is_atom(Name) -> true;
                  ({function, _}) -> true;
-                 ({relay, _}) -> true;
+                 ({Other, _}) when Other =:= relay; Other =:= work -> true;
                  (Name) -> is_map_key(Name, Counterparts)
               end, maps:values(names_in(Packed))).
 
@@ -146,10 +159,13 @@ problems(Unnamed, Bytes, _) ->
 update_structs(Term) -> quorate_server_structs:update({?MODULE, []}, Term).
 
 %% Sorted by kind, so that in a map `process' and `table' take precedence over `made'.
-pairs(#tree{root = Root, wrapper = Wrapper, absent = Absent}) ->
+pairs(#tree{root = Root, wrapper = Wrapper, absent = Absent, options = Options} = Tree) ->
     Fixed = [{Wrapper, wrapper}, {dead_pid(), dead}],
     {Made, Others} = pairs([], Root, [], {[], Fixed}),
-    [{Pid, {process, Path}} || {Path, Pid} <- maps:to_list(Absent)] ++ Made ++ Others.
+    Work = [{Pid, {process, Path}}
+            || quorate_tree_spec:is_durable(Options),
+               {Path, #proc{pid = Pid} = Proc} <- quorate_tree_walk:list(Tree), ?IS_WORK(Proc)],
+    [{Pid, {process, Path}} || {Path, Pid} <- maps:to_list(Absent)] ++ Made ++ (Others -- Work).
 
 pairs(_, #proc{origin = unknown}, _, Pairs) ->
     Pairs;
@@ -176,7 +192,61 @@ made(_) -> [].
 
 name(Handle, _, _, {_, _, Names}) when is_map_key(Handle, Names) ->
     {ok, map_get(Handle, Names)};
-name(Handle, Place, Before, {Path, Proc, Names}) ->
+name(Handle, Place, Before, {_, Proc, #{durable := _} = Names} = Context) ->
+    case is_work(Handle, Proc, Names) orelse by_type(Handle, Place, Before, Context) of
+        true -> {ok, {work, vm()}};
+        {ok, {made, _, _}} when is_atom(Proc#proc.rule) -> {ok, own}; % not by its place
+        {ok, Name} -> {ok, Name};
+        {error, Type} -> if_durable(Type, Handle, Proc)
+    end;
+name(Handle, Place, Before, Context) ->
+    by_type(Handle, Place, Before, Context).
+
+is_work(Handle, #proc{reading = #{waits := #{work := Work}}}, _) when is_map_key(Handle, Work) ->
+    true;
+is_work(Pid, _, Names) when is_pid(Pid) ->
+    is_map_key(quorate_tree_work_table:owner(Pid), Names) andalso not is_supervised(Pid)
+        andalso not quorate_tree_work:holds_data(Pid);
+is_work(Other, _, _) ->
+    is_port(Other).
+
+is_supervised(Pid) when node(Pid) =:= node() ->
+    case process_info(Pid, parent) of
+        {_, Parent} when is_pid(Parent), node(Parent) =:= node() ->
+            element(1, proc_lib:translate_initial_call(Parent)) =:= supervisor
+                andalso quorate_process_kind:of_process(Pid) =:= plain;
+        _ ->
+            false
+    end;
+is_supervised(_) ->
+    false.
+
+%% In an isolated tree, quorate_inside stands for each caller.
+if_durable(pid, Pid, #proc{pid = Holder}) when node(Pid) =:= node() ->
+    IsOwn = lists:member(process_info(Pid, group_leader),
+                         [undefined, {group_leader, group_leader()}])
+        orelse quorate_tree_otp:is_task_of(Holder, Pid),
+    case IsOwn andalso quorate_tree_work:is_work(Pid) andalso not is_supervised(Pid)
+        orelse Pid =:= whereis(quorate_inside) of
+        true -> {ok, {work, vm()}};
+        false -> {error, pid}
+    end;
+if_durable(reference, Ref, _) ->
+    case quorate_tree_runtime:is_resource(Ref) andalso quorate_tree_runtime:socket(Ref) of
+        false -> {ok, own};
+        none -> {error, resource};
+        _ -> {ok, {work, vm()}}
+    end;
+%% The loss of that timer is reported already.
+if_durable(timer, _, #proc{reading = #{waits := #{hints := Hints}}}) ->
+    case lists:keymember(timer_for_other, 1, Hints) orelse lists:keymember(untraced, 1, Hints) of
+        true -> {ok, own};
+        false -> {error, timer}
+    end;
+if_durable(Type, _, _) ->
+    {error, Type}.
+
+by_type(Handle, Place, Before, {Path, Proc, Names}) ->
     case {quorate_tree_terms:type(Handle), lists:keyfind(Place, 2, made(Proc)), Before} of
         {regex, _, _} -> {ok, regex};
         {function, _, _} -> {ok, {function, code(Handle)}};
@@ -235,6 +305,8 @@ code(Fun) ->
 
 counterpart(Name, _, Counterparts) when is_map_key(Name, Counterparts) ->
     map_get(Name, Counterparts);
+counterpart(_, Handle, Counterparts) when is_map_key({ended, Handle}, Counterparts) ->
+    map_get({ended, Handle}, Counterparts);
 counterpart({relay, Address}, _, _) ->
     quorate_tree_names:lasting_relay(Address);
 counterpart({process, _}, _, _) ->

@@ -4,7 +4,7 @@
 -module(quorate_tree_report).
 
 -export([info/3, problems/1, problem/3, summary/1, exited/1, early_exit/0]).
--export([log_rules/2]).
+-export([log_rules/2, awake/1]).
 
 -export_type([summary/0]).
 
@@ -24,8 +24,12 @@ info(Tree, Rollbacks, Host) ->
     #{children => [child(Path, Proc, Host) || {Path, Proc} <- Procs],
       not_carried => problems(Procs), rollbacks => Rollbacks,
       hints => [problem(Path, Module, Hint)
-                || {Path, #proc{module = Module, hints = Hints}} <- Procs, Hint <- Hints]
+                || {Path, #proc{module = Module, hints = Hints} = Proc} <- Procs,
+                   Hint <- Hints ++ unlinked(Proc, Tree)]
                ++ rules(Tree),
+      interrupted => interrupted(Procs, Tree),
+      awake => [#{path => Path, module => Module, reason => Reason}
+                || {Path, #proc{module = Module} = Proc} <- Procs, Reason <- awake(Proc)],
       timers => waits([timer, timeout], Procs, Host), monitors => waits([monitor], Procs, Host),
       changed_at => lists:max([0 | [At || {_, #proc{saved = #{at := At}}} <- Procs]]),
       set_aside => [#{path => Path, module => Module, name => maps:get(name, Entry, undefined),
@@ -54,7 +58,12 @@ summary(Tree) ->
              text(subject(Path, Module, []), "overdue timers that --hold-timers has held");
          [{Path, Why, #{module := Module}} | _] -> text(subject(Path, Module, []), word(Why));
          [] -> <<>>
-     end, left_out(Procs), wake(Procs, Tree#tree.options)}.
+     end, left_out(untold(Tree) ++ Procs), wake(Procs, Tree#tree.options)}.
+
+%% @doc Returns why a process of a durable tree keeps it awake, apart from its work.
+-spec awake(#proc{}) -> [members | subscriptions].
+awake(#proc{reading = #{waits := #{awake := Reasons}}}) -> Reasons;
+awake(_) -> [].
 
 %% @doc Returns the summary of a tree whose root has finished before it got its state.
 -spec early_exit() -> summary().
@@ -82,11 +91,32 @@ log_rules(#tree{root = #proc{module = Root}} = Tree, Host) ->
 
 %% Internals
 
+interrupted(Procs, #tree{interrupted = Others}) ->
+    [Report#{path => Path, module => Module}
+     || {Path, #proc{module = Module, reading = #{waits := #{interrupted := Reports}}}} <- Procs,
+        Report <- Reports] ++ Others.
+
+untold(#tree{interrupted = Reports, root = Root}) ->
+    [{Path, Root#proc{module = Module, hints = [{interrupted, [Type]}]}}
+     || #{told := nobody, path := Path, module := Module, type := Type} <- Reports].
+
+%% Any other task is among the problems.
+unlinked(#proc{problems = [], rule = Rule} = Proc, #tree{options = Options}) when is_atom(Rule) ->
+    case quorate_tree_spec:is_durable(Options) orelse quorate_tree_walk:work(Proc) =:= [] of
+        true -> [];
+        false -> [{unlinked_task, []}]
+    end;
+unlinked(_, _) ->
+    [].
+
 waits(Types, Procs, Host) ->
-    [(wait(Type, Due, Bytes, Host))#{path => Path, module => Module}
+    [(wait(Type, Due, message(How, Bytes), Host))#{path => Path, module => Module}
      || {Path, #proc{module = Module, reading = #{waits := #{items := Items}}}} <- Procs,
         {How, Due, _, {Bytes, _, _}} <- Items, Type <- Types,
         Type =:= quorate_tree_value:type(How)].
+
+message(interval, Bytes) -> term_to_binary(element(2, quorate_etf:decode(Bytes)));
+message(_, Bytes) -> Bytes.
 
 wait(Type, Due, Bytes, {inside, _}) ->
     maps:update_with(case Type of monitor -> process; _ -> message end, fun quorate_inside:text/1,
@@ -141,6 +171,16 @@ left_out([_ | Rest]) -> left_out(Rest);
 left_out([]) -> <<>>.
 
 %% Format 2 marks the trees that `sleep_after' has always left awake, since 0.9.0 can't carry them.
+wake(Procs, #{durable := true} = Options) ->
+    At = case quorate_tree_spec:wakes_for_timers(Options) of
+             true -> wake(Procs, #{wake_for_timers => true});
+             false -> never
+         end,
+    case [Reason || {_, Proc} <- Procs, Reason <- awake(Proc)] of
+        [] -> At;
+        _ when At =:= never -> awake;
+        _ -> {awake, At}
+    end;
 wake(Procs, #{wake_for_timers := true}) ->
     lists:min([never | [quorate_tree_waits_stored:next_due(Entry)
                         || {_, #proc{saved = #{pending := _} = Entry}} <- Procs]]);
@@ -197,6 +237,30 @@ remedy(state_from_outside, _) ->
 remedy(state_too_large, _) ->
     "nothing is saved, because it takes over 64 MiB when shared terms count for each use; keep "
     "less, or mark it as fresh";
+remedy(interrupted, [Type]) ->
+    ["its ", word(Type), " was interrupted, and nothing told it; monitor it, or start it again "
+     "with Quorate.Tree.after_start/1"];
+remedy(work_untold, [Type]) ->
+    ["the loss of a node would interrupt its ", word(Type), ", and nothing would tell it; monitor "
+     "it, or start it again with Quorate.Tree.after_start/1"];
+remedy(work_signaled, [Type]) ->
+    ["the loss of a node would interrupt its ", word(Type), "; it has to recover from a DOWN or "
+     "EXIT with the reason :interrupted, or start it again with Quorate.Tree.after_start/1"];
+remedy(spawned_data, _) ->
+    "the data of a process that it has spawned ends in a move; keep data in a server";
+remedy(spawned_holder, _) ->
+    "it has spawned a server or the owner of a table, which isn't saved; supervise it in the tree";
+remedy(unlinked_task, _) ->
+    "a move or sleep may interrupt its unlinked task, and nothing would tell it; use durable: true";
+remedy(timer_stays_ended, [Kind]) ->
+    ["the timer ", key(Kind), " of init has ended, and won't run again after a move; if it has to, "
+     "use Quorate.Tree.after_start/1"];
+remedy(timer_starts_over, _) ->
+    "a timer that init sets with the module timer, or for another process, starts over in each "
+    "move; use send_after to self()";
+remedy(key_refused, [Name]) ->
+    ["it couldn't register again in ", key(Name), "; start that before Quorate's sandboxes, or "
+     "free the key, and restart the tree"];
 remedy(heir, _) ->
     "a table's heir is lost in a move; create the table and set its heir in init";
 remedy(generator, _) ->
@@ -299,6 +363,7 @@ remedy(Type, _) ->
 has(pid) -> "it has the pid of a process that is linked, spawned or out of reach";
 has(port) -> "it has a port or socket";
 has(reference) -> "it has a reference";
+has(resource) -> "it has a native resource";
 has(timer) -> "it has a running timer";
 has(table) -> "it has a table from outside the tree";
 has(atomics) -> "it has atomics or counters";

@@ -38,6 +38,7 @@ causes({Kind, _} = Last, Items, Entry) ->
                     erlang:phash2(Later) =:= Kind].
 
 message({machine, _, _, Packed}) -> element(1, quorate_tree_handles:unpack(Packed, #{}));
+message({interval, _, _, Packed}) -> element(2, quorate_tree_handles:unpack(Packed, #{}));
 message({_, _, _, Packed}) -> quorate_tree_handles:unpack(Packed, #{}).
 
 spend([], Now, Entry) ->
@@ -46,6 +47,9 @@ spend([{How, _, _, _} = Item | _], _, #{pending := Items} = Entry) ->
     Before = quorate_tree_waits_stored:history(Entry),
     Hash = quorate_tree_init_timers:hash(message(Item)),
     History = case How of
+                  _ when is_map_key(begun, Before) ->
+                      Before#{spent => [Hash],
+                              stopped_on => quorate_tree_init_timers:kind(message(Item))};
                   timeout -> Before#{timeout => fired};
                   _ -> Before#{spent => [Hash]} % so the same timer of the new `init' runs
               end,

@@ -11,6 +11,8 @@
 %% (quorate_tree_crashes). The format is 1, which 0.9.0 opens, unless some entry needs format 2: its
 %% state has outside pids, or references of timers or monitors, or has left a timeout of `init'.
 %% With `carry => state' it is always 1, because a restore then does no more than 0.9.0 does.
+%% A durable tree has format 3, with the items of quorate_tree_durable_read and the history of
+%% quorate_tree_init_waits. Its key `work' reports the owed replies, and tasks that no server owns.
 %%
 %% An entry describes one process, and has the entries of its children. The user's terms are stored
 %% in external term format, so the state of a child that this release lacks passes through unread.
@@ -23,7 +25,7 @@
 
 -include("../quorate_tree.hrl").
 
--type value() :: {?TAG, 1 | 2, map()}.
+-type value() :: {?TAG, 1..3, map()}.
 %% A term, or a term with the map from its handles to their names (quorate_tree_handles).
 -type packed() :: binary() | {binary(), Names :: binary()}.
 -type entry() ::
@@ -36,7 +38,7 @@
           start => {request | either, Order :: integer(), packed()} | unknown,
           body => packed(), adapter => module(), timeouts => packed(),
           tables => [{quorate_tree_process:table_key(), Options :: [term()], Rows :: packed()}],
-          words => non_neg_integer(), format => 2,
+          words => non_neg_integer(), format => 2 | 3,
           at => integer(), pending => [quorate_tree_waits_stored:item()], history => binary(),
           is_partial => true, is_back => true,  % see quorate_tree_waits_stored
           state_name => integer() | none,       % of a machine whose timeouts are held
@@ -56,11 +58,12 @@
 -define(UNSAVED_BYTES_MAX, (4 bsl 20)).
 
 -spec store(#tree{}) -> value().
-store(#tree{root = Root, aside = Aside, resets = Resets, origin = Origin, options = Options}) ->
+store(#tree{root = Root, aside = Aside, resets = Resets, origin = Origin} = Tree) ->
     Entry = entry(Root),
     {Words, Format, HasTimeout} = sum_up(Entry, {0, 1, false}),
-    Value = #{root => Entry, aside => Aside, resets => Resets, words => Words, origin => Origin},
-    case Options of
+    Value = with_tasks(Tree, #{root => Entry, aside => Aside, resets => Resets, words => Words,
+                               origin => Origin}),
+    case Tree#tree.options of
         #{carry := state} when Format =:= 2 -> {?TAG, 1, Value};
         #{is_going_to_sleep := true} when HasTimeout -> {?TAG, Format, Value#{is_asleep => true}};
         #{} -> {?TAG, Format, Value}
@@ -77,7 +80,7 @@ replace(Path, New, {?TAG, Format, #{root := Root, words := Words} = Map}) ->
 -spec open(undefined | {ok, term()}) -> {ok, value()} | {error, newer_format | not_a_tree_state}.
 open(undefined) -> {ok, {?TAG, 1, #{root => none, aside => [], resets => []}}};
 open({ok, {?TAG, Format, #{root := _, aside := _, resets := _}} = Value})
-  when Format =:= 1; Format =:= 2 -> {ok, Value};
+  when Format =:= 1; Format =:= 2; Format =:= 3 -> {ok, Value};
 open({ok, {?TAG, _, _}}) -> {error, newer_format};
 open({ok, _}) -> {error, not_a_tree_state}.
 
@@ -196,8 +199,8 @@ target({global, Name}) -> Name;
 target(Child) -> Child.
 
 %% @doc Returns what an item of quorate_tree_waits_read is to a user.
--spec type(How :: atom()) -> mail | timer | timeout | monitor.
-type(How) when How =:= send_after; How =:= start_timer -> timer;
+-spec type(How :: atom()) -> mail | timer | timeout | monitor | key | group | work.
+type(How) when How =:= send_after; How =:= start_timer; How =:= interval -> timer;
 type(first_monitor) -> monitor;
 type(machine) -> timeout;
 type(How) -> How.
@@ -211,6 +214,17 @@ state_name(#{body := Body}) ->
     end.
 
 %% Internals
+
+with_tasks(#tree{options = #{durable := true}} = Tree, Value) ->
+    Value#{work => [(quorate_tree_work:describe(Task, task))#{path => Path, module => Module,
+                                                              count => 1, told => nobody}
+                    || {Path, #proc{kind = supervisor, module = Module} = Proc}
+                           <- quorate_tree_walk:list(Tree),
+                       #proc{kind = task, pid = Task, origin = Origin, rule = Rule}
+                           <- maps:values(Proc#proc.children), Origin =/= init, Rule =/= fresh,
+                       quorate_tree_work_table:owner(Task) =:= Proc#proc.pid]};
+with_tasks(_, Value) ->
+    Value.
 
 sum_up(none, Sum) ->
     Sum;

@@ -137,8 +137,8 @@ references(Entry) -> [decode(Id) || {_, _, Id, _} <- items(Entry), is_binary(Id)
 %% @doc Returns when a saved process next has something to do.
 -spec next_due(quorate_tree_value:entry()) -> UnixMs :: pos_integer() | never.
 next_due(Entry) ->
-    lists:min([never | [max(1, order(Item)) || {How, _, _, _} = Item <- items(Entry),
-                                               not ?IS_MONITOR(How)]]).
+    lists:min([never | [max(1, order(Item)) || {How, Due, _, _} = Item <- items(Entry),
+                                               How =:= mail orelse Due =/= none]]).
 
 %% Internals
 
@@ -202,6 +202,7 @@ without_larger(_, Proc) ->
 without(Items, #{pending := All} = Entry) -> Entry#{pending := All -- Items, is_partial => true}.
 
 %% The time keeps apart the same message in different snapshots.
+key(Path, #{at := At}, {work, _, _, _}) -> quorate_tree_crashes:signals(Path, At);
 key(Path, #{at := At}, {How, _, Id, Packed}) -> {Path, erlang:phash2({At, How, Id, Packed})}.
 
 crashing(Path, #{pending := Items} = Entry, Counts) ->
@@ -210,4 +211,5 @@ crashing(Path, #{pending := Items} = Entry, Counts) ->
 
 %% Its members have gone since the backup, which must not delete what was just brought back.
 ending([], #{is_back := true}, {How, _, _, _}) when ?IS_MONITOR(How) -> must_stay;
+ending(_, _, {work, _, _, _}) -> signal;
 ending(_, _, _) -> may_finish.

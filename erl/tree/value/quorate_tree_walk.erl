@@ -5,7 +5,7 @@
 -module(quorate_tree_walk).
 
 -export([new/4, update/3, list/1, procs/1, pids/1, map/2, with_options/2,
-         free_key/1, aliases/2, names/2]).
+         free_key/1, aliases/2, names/2, work/1]).
 
 -export_type([mode/0]).
 
@@ -87,6 +87,15 @@ names([_ | _] = Path, #proc{has_id = true, name = Name}) ->
     [Path | aliases([lists:last(Path)], Name)];
 names(Path, #proc{name = Name}) ->
     [Path | aliases([], Name)].
+
+%% @doc Lists the running tasks and spawned processes that a server has started after its `init'.
+-spec work(#proc{}) -> [quorate_tree_work_table:row()].
+work(#proc{kind = server, pid = Server, rule = Rule, first = #{hooked := Since}})
+  when Rule =/= fresh ->
+    [Row || {Pid, Began, _} = Row <- quorate_tree_work_table:running(Server), Began > Since,
+            not quorate_tree_work:holds_data(Pid)];
+work(_) ->
+    [].
 
 %% Internals
 
@@ -322,6 +331,7 @@ remove(_, Key, _, {#proc{children = Children, others = Others} = Parent, Walk})
 %% Nor does a stopping node, whose sandboxes send `shutdown' to all that are linked to them.
 remove(Path, Key, Exit, {#proc{children = Children, others = Others} = Parent, Walk}) ->
     {#proc{kind = Kind, origin = Origin, token = Token} = Child, Rest} = maps:take(Key, Children),
+    has_exited_on_signal(Path ++ [Key], Child, Walk) andalso throw(roll_back),
     IsStopping = Exit =/= error andalso quorate_leaving:is_announced(),
     HasFailed = case Exit of
                     {ok, {How, _}} -> How =:= crashed orelse Kind =:= supervisor orelse IsStopping;
@@ -344,6 +354,15 @@ remove(Path, Key, Exit, {#proc{children = Children, others = Others} = Parent, W
         {false, _} ->
             {Proc, Walk}
     end.
+
+%% Its supervisor won't restart it. After the rollback it has its state, and the signal is set
+%% aside.
+has_exited_on_signal(Path, #proc{saved = #{pending := Items, at := At}}, #walk{tree = Tree}) ->
+    lists:keymember(work, 1, Items)
+        andalso is_map_key(quorate_tree_crashes:signals(Path, At),
+                           quorate_tree_collector:crashes(Tree#tree.wrapper));
+has_exited_on_signal(_, _, _) ->
+    false.
 
 set_aside(Path, Why, Entry, #walk{tree = Tree} = Walk) ->
     Walk#walk{tree = quorate_tree_value:set_aside(Path, Why, Entry, Tree)}.

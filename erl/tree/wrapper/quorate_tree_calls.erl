@@ -17,8 +17,8 @@
 -spec deliver(#call{}, IsUpdated :: boolean(), #wrapper{}) ->
           {{ok, reference(), pid(), quorate_tree_hook:stamp()} | restarting | behind
            | {done, term()} | {error, no_child | ambiguous | {ended, rolled_back}}, #wrapper{}}.
-deliver(#call{request = {root, Request}} = Call, _, #wrapper{tree = Tree} = Wrapper) ->
-    {send(address(Tree#tree.root), Request, Call, 0), Wrapper};
+deliver(#call{request = {root, _}, is_saved = false} = Call, _, Wrapper) ->
+    {begin_call(Call, 0, Wrapper), Wrapper};
 deliver(#call{request = {call, _, _}} = Call, IsUpdated, #wrapper{index = none} = Wrapper) ->
     deliver(Call, IsUpdated, Wrapper#wrapper{index = index(Wrapper#wrapper.tree)});
 deliver(#call{relayed = #relayed{}} = Call, IsUpdated, #wrapper{control = Control} = Wrapper) ->
@@ -66,6 +66,9 @@ finish({acknowledge, From}, _) ->
     quorate_remote:reply(From, ok);
 finish({reply, #call{request = {root, _}, from = From}, {ok, Reply}}, _) ->
     quorate_remote:reply(From, Reply);
+finish({reply, #call{request = {root, _}, is_saved = true, from = From}, {error, Reason}},
+       Wrapper) ->
+    quorate_tree_host:fail_call(From, Reason, Wrapper#wrapper.host);
 finish({reply, #call{request = {root, _}}, _}, _) ->
     ok; % its caller would take an error for the reply
 finish({reply, #call{from = From, request = Request}, Result}, #wrapper{host = Host} = Wrapper) ->
@@ -74,8 +77,9 @@ finish({reply, #call{from = From, request = Request}, Result}, #wrapper{host = H
 
 %% Internals
 
-result(info, info, #wrapper{tree = Tree, rollbacks = Rollbacks, host = Host}) ->
-    {ok, quorate_tree_report:info(Tree, Rollbacks, Host)};
+result(info, info, #wrapper{tree = Tree, rollbacks = Rollbacks, host = Host} = Wrapper) ->
+    #{awake := Awake} = Info = quorate_tree_report:info(Tree, Rollbacks, Host),
+    {ok, Info#{awake := quorate_tree_running:awake(Wrapper) ++ Awake}};
 result(checkpoint, checkpoint, #wrapper{tree = Tree} = Wrapper) ->
     result(checkpoint, {ok, quorate_tree_jobs:witnesses(Tree)}, Wrapper);
 result(checkpoint, {ok, _}, #wrapper{is_too_large = true, host = {_, _} = Host}) ->
@@ -96,6 +100,8 @@ are_restored(IsUpdated, Tree) ->
                  (#proc{pid = Pid}) -> is_process_alive(Pid)
               end, quorate_tree_walk:procs(Tree)).
 
+begin_call(#call{request = {root, Request}} = Call, Began, #wrapper{tree = Tree}) ->
+    send(address(Tree#tree.root), Request, Call, Began);
 begin_call(#call{request = {run, Work}}, Began, _) ->
     {Pid, Ref} = quorate_tree_runner:start(Work),
     {ok, Ref, Pid, Began};

@@ -21,8 +21,12 @@
 -spec start(quorate_tree_control:job(), IsIdle :: boolean(), #wrapper{}) -> #wrapper{}.
 start(Job, IsIdle, #wrapper{job = none, tree = Before, options = Options} = Wrapper) ->
     Tree = quorate_tree_walk:with_options(Options, Before),
+    ReadAt = case Job of
+                 {save, _, _, _} -> quorate_tree_hook:now();
+                 _ -> Wrapper#wrapper.read_at
+             end,
     {Pid, Ref} = spawn_for(work(Job, IsIdle, Tree, Wrapper), [{min_heap_size, ?HEAP_WORDS}]),
-    Wrapper#wrapper{job = {Job, Pid, Ref}}.
+    Wrapper#wrapper{job = {Job, Pid, Ref}, read_at = ReadAt}.
 
 %% @doc Sends a job more of the tree, unless it has been canceled.
 -spec fetch(pid(), tree | known | [quorate_tree:path()], #wrapper{}) -> #wrapper{}.
@@ -66,6 +70,9 @@ finished({Outcome, Tree}, #wrapper{job = {Job, _, _}} = Before) ->
             Problems = quorate_tree_report:problems(quorate_tree_save:changed_since(Since, Tree)),
             {saved(Problems, ForCheckpoint, Tree), Wrapper};
         {_, {ok, Freeze}} ->
+            HasWork = quorate_tree_spec:is_durable(Tree#tree.options)
+                andalso quorate_tree_running:list(Wrapper) =/= [],
+            ok = quorate_tree_host:tell({has_work, HasWork}, Wrapper#wrapper.host),
             {{job, ok}, Wrapper#wrapper{freeze = Freeze}};
         _ ->
             {{job, Outcome}, Wrapper}
@@ -136,8 +143,8 @@ saved(Problems, false, _) -> {job, {saved, Problems, unknown}}.
 
 is_too_large(#proc{problems = Problems}) -> lists:keymember(state_too_large, 1, Problems).
 
-keep(Value, #wrapper{saved = Before, version = Version} = Wrapper) ->
-    Wrapper#wrapper{saved = Value, version = case Value of Before -> Version; _ -> none end}.
+keep(Value, Wrapper) ->
+    quorate_tree_changes:keep(quorate_tree_running:with_replies(Value, Wrapper), Wrapper).
 
 spawn_for(Fun, Options) ->
     {_, _} =
@@ -172,5 +179,7 @@ after_part(Result, _) -> Result.
 %% The wrapper must never get the record of a process that has yet to be restored.
 conclude({Failure, Tree}, _) when Failure =:= again; Failure =:= timeout ->
     {Failure, quorate_tree_restore:restore(Tree)};
+conclude({ok, Tree}, Finish) ->
+    {ok, Finish(quorate_tree_restore:release(Tree))};
 conclude({Success, Tree}, Finish) ->
     {Success, Finish(Tree)}.

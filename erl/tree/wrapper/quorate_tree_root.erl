@@ -136,8 +136,15 @@ start(Stored, Empty, Wrapper) ->
     end.
 
 %% A dynamic child that needs the state of a sibling may crash until the root gives up.
+%% An owner that exits on a signal of interrupted work gets another start without that signal.
 restore(Root, Stored, Empty, Wrapper) ->
-    case restore_once(Root, Stored, Empty, Wrapper) of
+    Signals = failed_signals(Stored),
+    Restored = restore_once(Root, Stored, Empty, Wrapper),
+    IsSignal = element(1, Restored) =/= ok andalso failed_signals(Stored) =/= Signals,
+    case Restored of
+        _ when IsSignal ->
+            ok = kill(Root, [Root], Wrapper),
+            start(Stored, Empty, Wrapper);
         {error, shutdown} when Stored =/= undefined, Empty#tree.failed_starts =:= 0 ->
             ok = clean_up(),
             start(Stored, Empty#tree{failed_starts = 1}, Wrapper);
@@ -157,6 +164,11 @@ restore(Root, Stored, Empty, Wrapper) ->
         Result ->
             Result
     end.
+
+failed_signals({ok, {?TAG, 3, _}}) ->
+    quorate_tree_crashes:failed_signals(quorate_tree_collector:crashes(self()));
+failed_signals(_) ->
+    [].
 
 restore_once(Root, Stored, Empty, Wrapper) ->
     true = link(Root),
@@ -183,6 +195,7 @@ restored(Root, Stored, #tree{options = Options} = Empty) ->
                         {_, _} -> Tree
                     end}
     catch
+        throw:roll_back -> {error, exited_on_signal};
         throw:{cannot_restore, _, _} = Reason -> {error, Reason}
     end.
 
@@ -213,6 +226,8 @@ cause({#call{request = {run, {Module, Name, Args}}}, Reason}) ->
          {exception, _, _} -> " has raised an exception";
          _ -> " has exited"
      end];
+cause({#call{request = {root, _}} = Call, Reason}) ->
+    cause({Call#call{request = {call, [], hidden}}, Reason});
 cause({#call{request = Request}, Reason}) ->
     ["a saved call to child ", quorate_log:text(element(2, Request)),
      case Reason of
@@ -221,7 +236,9 @@ cause({#call{request = Request}, Reason}) ->
      end];
 cause(crashed) -> "a child has crashed during a saved call";
 cause(restarted) -> "a child was restarted during a saved call";
-cause(restore) -> "a supervisor was restarted, and other children have the pids of its children";
+cause(restore) ->
+    "a supervisor was restarted, and other children have the pids of its children, or a child has "
+    "exited on the signal of interrupted work";
 cause(reset) -> "a child was reset while others didn't answer".
 
 %% The last snapshot has the states of these servers. One that doesn't trap exits stops without
@@ -266,9 +283,15 @@ abandon(How, Reason, #wrapper{control = Before} = Wrapper) ->
     Event = {How, Reason, quorate_tree_jobs:await_write(Wrapper)},
     {Control, Effects} = quorate_tree_control:step(Event, quorate_deadline:now_ms(), Before),
     {Replies, Saved} = quorate_tree_ending:replies(Reason, Wrapper),
-    _ = [quorate_tree_calls:finish(with_reply(Effect, Replies), Wrapper) || Effect <- Effects],
+    _ = [quorate_tree_calls:finish(Effect, Wrapper)
+         || Given <- Effects, Effect <- [with_reply(Given, Replies)], not is_told(How, Effect)],
     quorate_tree_jobs:cancel(Wrapper#wrapper{control = Control, write = none, freeze = none,
-                                             version = none, saved = Saved}).
+                                             version = none, saved = Saved,
+                                             is_acknowledged = false}).
+
+%% The exit of the wrapper fails these callers, who would otherwise get a second `DOWN'.
+is_told(leaving, {reply, #call{request = {root, _}}, {error, _}}) -> true;
+is_told(_, _) -> false.
 
 with_reply({reply, #call{from = From} = Call, _}, Replies) when is_map_key(From, Replies) ->
     {reply, Call, map_get(From, Replies)};
@@ -278,21 +301,21 @@ with_reply(Effect, _) ->
 end_tree(Before) ->
     ok = unless_exited(Before),
     Wrapper = abandon(ending, rolled_back, Before),
-    ok = kill(Wrapper),
+    ok = kill(pid(Wrapper), quorate_tree_walk:pids(Wrapper#wrapper.tree), Wrapper),
     Wrapper.
 
 %% Unlinked processes of the tree have to end too, or they would keep their names.
-kill(#wrapper{tree = Tree, parent = Parent, host = Host} = Wrapper) ->
+kill(Root, Pids, #wrapper{parent = Parent, host = Host} = Wrapper) ->
     {_, Links} = process_info(self(), links),
     Started = [Pid || Pid <- Links, is_pid(Pid), node(Pid) =:= node(),
                       process_info(Pid, parent) =:= {parent, self()}],
     _ = [begin true = unlink(Pid), receive {'EXIT', Pid, _} -> ok after 0 -> ok end end
-         || Pid <- [pid(Wrapper) | Started]],
+         || Pid <- [Root | Started]],
     Leader = group_leader(),
     Own = [Parent | quorate_tree_host:processes(Host)],
     Spare = [Pid || Pid <- quorate_process_index:candidates([Leader]),
                     process_info(Pid, group_leader) =:= {group_leader, Leader}, descends(Pid, Own)],
-    Targets = [{quorate_tree_walk:pids(Tree), Leader}],
+    Targets = [{Pids, Leader}],
     case quorate_process_tree:reap(Targets, #{spare => Own ++ Spare, timeout => ?KILL_MS}) of
         ok -> clean_up();
         {left, _} -> leave({quorate_tree, processes_left}, Wrapper)

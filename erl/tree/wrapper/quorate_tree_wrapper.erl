@@ -21,6 +21,7 @@
 
 %% For a caller whose timeout is unknown.
 -define(UNKNOWN_MS, 3600000).
+-define(UNKNOWN_SAVED_MS, 55000).
 
 -spec start_link({module(), atom(), [term()]}, quorate_tree_spec:options(),
                  Stored :: undefined | {ok, term()}, quorate_tree_host:host()) ->
@@ -46,7 +47,11 @@ init(Parent, Start, Given, Stored, Host) ->
             Reported = quorate_tree_jobs:report(Wrapper),
             ok = quorate_tree_report:log_rules(Wrapper#wrapper.tree, Host),
             ok = proc_lib:init_ack({ok, self()}),
-            rest(Reported);
+            %% `init' may draw a number or set a deadline, so the first state is a change too.
+            rest(case Stored of
+                     {ok, {?TAG, 3, _}} -> Reported;
+                     _ -> quorate_tree_changes:note(Reported)
+                 end);
         {finished, Reason, Wrapper} ->
             ok = proc_lib:init_ack({ok, self()}),
             quorate_tree_root:exited(Reason, Wrapper);
@@ -72,7 +77,8 @@ system_replace_state(Fun, Wrapper) -> {ok, Fun(?MODULE), Wrapper}.
 system_code_change(Wrapper, _, _, _) -> {ok, Wrapper}.
 
 -spec loop(#wrapper{}) -> no_return().
-loop(#wrapper{parent = Parent, control = Control} = Wrapper) ->
+loop(#wrapper{parent = Parent, control = Control} = Before) ->
+    Wrapper = quorate_tree_changes:tell(Before),
     IsRunning = quorate_tree_control:is_running(Control),
     case next_message(IsRunning, timeout(quorate_tree_control:wake_at(Control)), Control) of
         %% Requests such as `sys:get_state/1' and `gen_server:stop/1' are meant for the root.
@@ -80,6 +86,10 @@ loop(#wrapper{parent = Parent, control = Control} = Wrapper) ->
             sys:handle_system_msg(Request, From, Parent, ?MODULE, [], Wrapper);
         {?TAG, Ref, process, _, Reason} ->
             rest(job_ended(Ref, Reason, Wrapper));
+        {?TAG, {handled, Stamp}} ->
+            rest(quorate_tree_changes:note(Stamp, Wrapper));
+        {?TAG, {checkpointed, Value, Version}} ->
+            rest(quorate_tree_changes:checkpointed(Value, Version, Wrapper));
         Message ->
             loop(handle(Message, Wrapper))
     end.
@@ -90,7 +100,7 @@ loop(#wrapper{parent = Parent, control = Control} = Wrapper) ->
 -spec rest(#wrapper{}) -> no_return().
 rest(#wrapper{tree = #tree{is_idle = IsIdle}, control = Control} = Wrapper) ->
     case IsIdle andalso quorate_tree_control:is_at_rest(Control) of
-        true -> proc_lib:hibernate(?MODULE, loop, [Wrapper]);
+        true -> proc_lib:hibernate(?MODULE, loop, [quorate_tree_changes:tell(Wrapper)]);
         false -> loop(Wrapper)
     end.
 
@@ -101,7 +111,7 @@ next_message(true, Timeout, _) ->
 next_message(false, Timeout, Control) ->
     Active = quorate_tree_control:active(Control),
     receive
-        ?CALL(_, {?TAG, checkpoint, _, _}) = Message -> Message;
+        ?CALL(_, {?TAG, Own, _, _}) = Message when Own =:= checkpoint; Own =:= work -> Message;
         ?REPLY(Ref, _) = Message when is_map_key(Ref, Active) -> Message;
         ?SYSTEM_MESSAGE(_, _) = Message -> Message;
         Message when element(1, Message) =:= ?TAG; element(1, Message) =:= 'EXIT';
@@ -116,12 +126,25 @@ timeout(At) -> quorate_deadline:left(At).
 handle(?CALL(From, {?TAG, {relayed, _, _} = Request, _, _}), Wrapper) ->
     Call = quorate_tree_relay_protocol:to_call(From, Request, Wrapper#wrapper.options),
     step({request, Call}, Wrapper);
-handle(?CALL(From, {?TAG, Request, IsSaved, Ms}), Wrapper) ->
+handle(?CALL(From, {?TAG, work, _, _}), #wrapper{host = Host} = Wrapper) ->
+    Reply = quorate_tree_host:reply(work, {ok, quorate_tree_running:list(Wrapper)}, Host),
+    ok = quorate_remote:reply(From, Reply),
+    Wrapper;
+handle(?CALL(From, {?TAG, {call, {?TAG, unsaved}, Request}, _, Ms}), Wrapper) ->
+    step({request, #call{from = From, request = Request, ms = Ms}}, Wrapper);
+handle(?CALL(From, {?TAG, Request, IsAsked, Ms}), Wrapper) ->
+    IsSaved = IsAsked orelse is_saved_by_default(Request, From, Wrapper),
     step({request, #call{from = From, request = Request, is_saved = IsSaved, ms = Ms}}, Wrapper);
 handle(?REPLY(Ref, Reply), Wrapper) ->
     call_ended(Ref, {ok, Reply}, Wrapper);
 handle(?CALL({Caller, _} = From, Request), Wrapper) when is_pid(Caller) ->
-    step({request, #call{from = From, request = {root, Request}, ms = ?UNKNOWN_MS}}, Wrapper);
+    Call = #call{from = From, request = {root, Request}, ms = ?UNKNOWN_MS},
+    case is_saved_by_default({call, [], Request}, From, Wrapper) of
+        true -> step({request, Call#call{is_saved = true, ms = ?UNKNOWN_SAVED_MS}}, Wrapper);
+        false -> step({request, Call}, Wrapper)
+    end;
+handle({'DOWN', Ref, _, _, _}, #wrapper{work = Work} = Wrapper) when is_map_key(Ref, Work) ->
+    quorate_tree_running:ended(Ref, Wrapper);
 handle({'DOWN', Ref, process, _, Reason} = Message, Wrapper) ->
     case is_active(Ref, Wrapper) of
         true -> step({ended, Ref, {error, {ended, Reason}}}, Wrapper);
@@ -145,6 +168,15 @@ handle(?SYSTEM_MESSAGE(From, resume), Wrapper) ->
 handle(Message, Wrapper) ->
     pass_on(Message, Wrapper).
 
+is_saved_by_default(Request, {Caller, _}, #wrapper{options = #{durable := true} = Options}) ->
+    case Request of
+        {call, _, Message} -> quorate_tree_relay_protocol:is_saved({call, Message}, Options);
+        {run, _} -> true;
+        _ -> false
+    end andalso not quorate_tree_relay_protocol:is_own(Caller, Options);
+is_saved_by_default(_, _, _) ->
+    false.
+
 %% A stream of such messages must not hold the deadlines up.
 pass_on(Message, Wrapper) ->
     quorate_tree_root:pid(Wrapper) ! Message,
@@ -161,7 +193,7 @@ is_active(Ref, #wrapper{control = Control}) ->
 
 job_ended(Ref, Reason, #wrapper{write = Ref} = Before) ->
     {Outcome, Wrapper} = quorate_tree_jobs:written(Reason, Before),
-    step({written, Outcome}, Wrapper);
+    step({written, Outcome}, quorate_tree_changes:written(Outcome, Wrapper));
 job_ended(Ref, Reason, #wrapper{job = {_, _, Ref}} = Before) ->
     case Reason of
         {done, Result} ->
@@ -173,6 +205,16 @@ job_ended(Ref, Reason, #wrapper{job = {_, _, Ref}} = Before) ->
 
 notice(Event, Wrapper) when Event =:= deadline; Event =:= changed; Event =:= restarted ->
     step(Event, Wrapper);
+notice({deferred, _} = Event, #wrapper{options = #{durable := true}} = Wrapper) ->
+    step(Event, Wrapper);
+notice({deferred, _}, Wrapper) ->
+    Wrapper;
+notice({work, Stamps, Handles}, Wrapper) ->
+    quorate_tree_running:watch(Stamps, Handles, Wrapper);
+notice({task_crashed, _}, #wrapper{options = #{durable := true}} = Wrapper) ->
+    Wrapper; % no state goes back
+notice({task_crashed, Pid}, Wrapper) ->
+    notice({crashed, Pid}, Wrapper);
 notice({abandoned, _} = Event, Wrapper) ->
     step(Event, Wrapper);
 notice({used, Pid, How}, #wrapper{host = Host} = Wrapper) ->
@@ -181,17 +223,19 @@ notice({used, Pid, How}, #wrapper{host = Host} = Wrapper) ->
 notice({fetch, Job, What}, Wrapper) ->
     quorate_tree_jobs:fetch(Job, What, Wrapper);
 notice({ran, Ref, Result}, Wrapper) ->
-    call_ended(Ref, Result, Wrapper);
+    call_ended(Ref, Result, quorate_tree_changes:note(Wrapper)); % it may have written to a table
 notice({link_crashed, Pid}, #wrapper{tree = Tree} = Wrapper) ->
-    case lists:keymember(Pid, #proc.token, quorate_tree_walk:procs(Tree)) of
-        true -> step({crashed, linked, quorate_tree_calls:await_down(Pid, Wrapper)}, Wrapper);
+    case lists:keyfind(Pid, #proc.token, quorate_tree_walk:procs(Tree)) of
+        Proc when ?IS_WORK(Proc), map_get(durable, Tree#tree.options) -> Wrapper;
+        #proc{} -> step({crashed, linked, quorate_tree_calls:await_down(Pid, Wrapper)}, Wrapper);
         false -> Wrapper
     end;
 notice({crashed, Pid}, Wrapper) ->
     step({crashed, child, quorate_tree_calls:await_down(Pid, Wrapper)}, Wrapper);
 notice({options, Options}, #wrapper{tree = Tree, host = Host} = Wrapper) ->
     ok = quorate_tree_report:log_rules(quorate_tree_walk:with_options(Options, Tree), Host),
-    Wrapper#wrapper{options = quorate_tree_carry:after_change(Options, Wrapper#wrapper.options)};
+    Changed = quorate_tree_carry:after_change(Options, Wrapper#wrapper.options),
+    quorate_tree_changes:note(Wrapper#wrapper{options = Changed});
 notice({is_going_to_sleep, Sleeps}, #wrapper{options = Options} = Wrapper) ->
     Wrapper#wrapper{options = Options#{is_going_to_sleep => Sleeps}};
 notice({restart, Restart}, #wrapper{ending = Terms} = Wrapper) ->
@@ -220,6 +264,11 @@ carry_out([{ask, {deliver, Call, IsUpdated} = Question} | Rest], Now, Before) ->
 carry_out([{ask, Question} | Rest], _, Before) ->
     {Answer, Wrapper} = answer(Question, Before),
     step({answer, Question, Answer}, quorate_deadline:now_ms(), Rest, Wrapper);
+carry_out([{write, Ms} | Rest], Now, Wrapper) ->
+    case quorate_tree_changes:needs_write(Wrapper) of
+        true -> carry_out(Rest, Now, quorate_tree_jobs:write(Ms, Wrapper));
+        false -> step({written, ok}, Now, Rest, quorate_tree_changes:written(ok, Wrapper))
+    end;
 carry_out([Effect | Rest], Now, Wrapper) ->
     carry_out(Rest, Now, effect(Effect, Wrapper)).
 
@@ -249,8 +298,6 @@ effect(interrupt, Wrapper) ->
 effect(keep_snapshot, #wrapper{tree = Tree, host = Host} = Wrapper) ->
     ok = quorate_tree_runner:search(Tree, Host),
     quorate_tree_jobs:keep_snapshot(Wrapper);
-effect({write, Ms}, Wrapper) ->
-    quorate_tree_jobs:write(Ms, Wrapper);
 effect(thaw, #wrapper{freeze = none} = Wrapper) ->
     Wrapper;
 effect(thaw, #wrapper{freeze = Freeze} = Wrapper) ->

@@ -15,6 +15,13 @@
          tree :: #tree{} | undefined,
          saved :: quorate_tree_value:value(),      % the last snapshot
          version = none :: quorate:version() | none, % of a write of just that value
+         %% See quorate_tree_changes. `written_at' is the `read_at' of the last stored snapshot.
+         is_acknowledged = false :: boolean(),
+         changed_at = 0 :: quorate_tree_hook:stamp(),
+         read_at = 0 :: quorate_tree_hook:stamp(),
+         written_at = 0 :: quorate_tree_hook:stamp(),
+         %% By the wrapper's monitors, with the stamps of the owners: see quorate_tree_running.
+         work = #{} :: #{reference() => {term(), Until :: integer() | infinity, Stamps :: term()}},
          quick = none :: quorate_tree_incremental:quick(),
          is_too_large = false :: boolean(),        % that snapshot lacks a state for this reason
          rollbacks = 0 :: non_neg_integer(),

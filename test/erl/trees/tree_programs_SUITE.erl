@@ -3,7 +3,8 @@
 %% with a stop and a start after each step. Each process must receive the same.
 %%
 %% The result doesn't depend on the machine's speed: a message is labeled with its origin, and only
-%% messages of one origin have an order. Only timers of an hour are canceled.
+%% messages of one origin have an order. Only timers of an hour are canceled. ct_random_waits has
+%% the programs of durable trees.
 -module(tree_programs_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
@@ -20,19 +21,36 @@
 -define(SPAN_MS, 60).
 -define(DEPTH, 12).
 
-cases() -> [moves_change_nothing].
+cases() -> [durable_moves, durable_kills, moves_change_nothing].
+
+durable_moves(Config) -> durable(graceful, Config).
+
+durable_kills(Config) -> durable(kill, Config).
+
+durable(Move, Config) ->
+    ok = ct_elixir:load(Config),
+    [ct_trees:on_node(Config, fun() ->
+         {module, _} = code:ensure_loaded(ct_waiting),
+         rand:seed(exsss, erlang:phash2({Move, Seed})),
+         Program = ct_random_waits:draw(case Seed rem 5 of 0 -> large; _ -> small end),
+         ?assertEqual({Seed, ct_random_waits:run(Program, plain, Move)},
+                      {Seed, ct_random_waits:run(Program, tree, Move)}, element(1, Program))
+     end) || Seed <- seeds("5")].
+
+seeds(DefaultRuns) ->
+    [First, Runs] = [list_to_integer(os:getenv(Key, Default))
+                     || {Key, Default} <- [{"SEED", "1"}, {"RUNS", DefaultRuns}]],
+    lists:seq(First, First + Runs - 1).
 
 %% Each scheduler fires its own timers, so two timers have an order only if there is one scheduler.
 moves_change_nothing(Config) ->
     _ = quorate_ct:call(?config(node, Config), erlang, system_flag, [schedulers_online, 1]),
-    [First, Runs] = [list_to_integer(os:getenv(Key, Default))
-                     || {Key, Default} <- [{"SEED", "1"}, {"RUNS", "3"}]],
     [ct_waits:on_node(Config, fun() ->
          rand:seed(exsss, Seed),
          Program = program(1, []),
          Undisturbed = run(Program, fun() -> ok end),
          ?assertEqual({Seed, Undisturbed}, {Seed, run(Program, fun ct_trees:cycle/0)})
-     end) || Seed <- lists:seq(First, First + Runs - 1)].
+     end) || Seed <- seeds("3")].
 
 %% Programs. `Open' has the steps that end a timer or monitor.
 

@@ -1,0 +1,106 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc As quorate_tree_otp, for the internals on which only durable trees rely: how processes are
+%% spawned, the server of the module `timer', sockets and native resources.
+-module(quorate_tree_runtime).
+
+-export([spawned/1, is_task_supervisor/0, is_registry/1, callers/1]).
+-export([send_interval/3, cancel_timer/2]).
+-export([is_resource/1, socket/1, monitor_socket/1, tls_sockets/0, closed_port/0]).
+
+-include("../quorate_tree_otp.hrl").
+
+%% In the second word of a reference.
+-define(RESOURCE_BIT, (1 bsl 17)).
+%% OTP 25 has 28 bits for the number of a port, and counts up from 0.
+-define(PORT_MAX, (1 bsl 28 - 1)).
+
+%% Processes
+
+%% @doc Returns what a process is that was spawned with this call.
+-spec spawned({module(), atom(), [term()]}) -> server | task | {module(), atom()}.
+spawned({proc_lib, init_p, [_, _, Module, Name, Args]}) -> spawned({Module, Name, Args});
+spawned({proc_lib, init_p, [_, _, Fun]}) -> spawned({erlang, apply, [Fun, []]});
+spawned({erlang, apply, [Fun, _]}) when is_function(Fun) ->
+    {element(2, erlang:fun_info(Fun, module)), element(2, erlang:fun_info(Fun, name))};
+spawned({gen, init_it, _}) -> server;
+spawned({'Elixir.Task.Supervised', _, _}) -> task;
+spawned({Module, Name, _}) -> {Module, Name}.
+
+-spec is_task_supervisor() -> boolean().
+is_task_supervisor() -> get('$initial_call') =:= {supervisor, ?TASK_SUPERVISOR, 1}.
+
+%% @doc `Registry.register' links to such a process.
+-spec is_registry(Link :: term()) -> boolean().
+is_registry(Link) ->
+    is_pid(Link) andalso node(Link) =:= node()
+        andalso element(1, proc_lib:translate_initial_call(Link)) =:= ?REGISTRY_PARTITION.
+
+%% @doc Returns the processes for which a local task works.
+-spec callers(pid()) -> [term()].
+callers(Pid) ->
+    [Caller || {_, Dictionary} <- [process_info(Pid, dictionary)],
+               {'$callers', Callers} <- Dictionary, length(Callers) > 0, Caller <- Callers].
+
+%% The module `timer'
+
+%% @doc As `timer:send_interval/2', but counts from a monotonic time, which no public function can.
+-spec send_interval(Since :: integer(), Ms :: non_neg_integer(), term()) -> reference().
+send_interval(Since, Ms, Message) ->
+    _ = is_pid(whereis(timer_server)) orelse timer:start(),
+    Request = {apply_interval, {Since, Ms, self(), {timer, send, [self(), Message]}}},
+    {ok, {interval, Ref}} = gen_server:call(timer_server, Request, infinity),
+    Ref.
+
+-spec cancel_timer(once | interval, reference()) -> ok.
+cancel_timer(Type, Ref) ->
+    {ok, cancel} = gen_server:call(timer_server, {cancel, {Type, Ref}}, infinity),
+    ok.
+
+%% Handles
+
+%% @doc Returns whether a reference stands for data in this virtual machine.
+-spec is_resource(reference()) -> boolean().
+is_resource(Ref) when node(Ref) =:= node() ->
+    case term_to_binary(Ref) of
+        <<131, 90, 3:16, _/binary>> = Bytes ->
+            <<Second:32>> = binary_part(Bytes, byte_size(Bytes) - 8, 4),
+            Second band ?RESOURCE_BIT =/= 0;
+        _ ->
+            false
+    end;
+is_resource(_) ->
+    false.
+
+%% @doc Examines the reference in a socket of the module `socket'.
+-spec socket(reference()) -> open | closed | none.
+socket(Ref) ->
+    try is_resource(Ref) andalso socket:info({'$socket', Ref}) of
+        #{rstates := States} ->
+            case lists:member(closed, States) of true -> closed; false -> open end;
+        _ ->
+            none
+    catch
+        error:_ -> none
+    end.
+
+-spec monitor_socket(reference()) -> Monitor :: reference().
+monitor_socket(Ref) -> socket:monitor({'$socket', Ref}).
+
+%% @doc Returns the ports of the caller's TLS connections, whose processes monitor it.
+-spec tls_sockets() -> [port()].
+tls_sockets() ->
+    {_, Watchers} = process_info(self(), monitored_by),
+    [Port || Pid <- Watchers, is_pid(Pid), node(Pid) =:= node(),
+             {ssl_gen_statem, _, _} <- [proc_lib:translate_initial_call(Pid)],
+             {_, Links} <- [process_info(Pid, links)], Port <- Links, is_port(Port)].
+
+%% @doc Returns another local port each time. An isolated tree may not open any.
+-spec closed_port() -> port().
+closed_port() ->
+    Number = ?PORT_MAX - erlang:unique_integer([positive]) rem (?PORT_MAX div 4),
+    Port = list_to_port("#Port<0." ++ integer_to_list(Number) ++ ">"),
+    case erlang:port_info(Port) of
+        undefined -> Port;
+        _ -> closed_port()
+    end.

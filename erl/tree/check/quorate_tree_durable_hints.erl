@@ -1,0 +1,45 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc What {@link quorate_tree:check/3} says about the rules of a durable tree.
+-module(quorate_tree_durable_hints).
+
+-export([add/3]).
+
+%% @doc Adds the work that a lost node would interrupt, and the timers of `init' that stay ended.
+-spec add(Report, Children :: [map()], [{quorate_tree:path(), quorate_tree_value:entry()}]) ->
+          Report when Report :: map().
+add(#{hints := Hints} = Report, Children, Entries) ->
+    Work = [Each#{path => Path, module => Module}
+            || #{path := Path, module := Module, pid := Pid, type := worker} <- Children,
+               node(Pid) =:= node(), Each <- quorate_tree_work_log:of_server(Pid) ++ replies(Pid)],
+    OfWork = [quorate_tree_report:problem(Path, Module, Hint)
+              || #{path := Path, module := Module} = Each <- Work, Hint <- hints(Each)],
+    OfInit = [quorate_tree_report:problem(Path, Module, Hint)
+              || {Path, #{module := Module} = Entry} <- Entries,
+                 Hint <- ended_timers(Entry) ++ loops(Entry)],
+    Report#{interrupted => Work, hints := lists:uniq(OfWork ++ Hints ++ OfInit)}.
+
+%% Internals
+
+replies(Pid) ->
+    case quorate_tree_replies:blocks_saves(quorate_tree_hook:replies(Pid), #{}) of
+        true -> [#{type => reply, name => <<>>, told => signal}];
+        false -> []
+    end.
+
+hints(#{type := reply}) -> [];
+hints(#{told := after_start}) -> [];
+hints(#{type := Type, told := signal}) -> [{work_signaled, [Type]}];
+hints(#{type := Type, told := nobody}) -> [{work_untold, [Type]}].
+
+loops(Entry) ->
+    [{spawned_data, []} || {work, _, _, Packed} <- quorate_tree_waits_stored:items(Entry),
+                           #{type := process} <- [quorate_tree_handles:unpack(Packed, #{})]].
+
+%% A loop continues by its saved timer, whichever step it is in.
+ended_timers(Entry) ->
+    History = quorate_tree_waits_stored:history(Entry),
+    Awaited = [quorate_tree_init_timers:kind(quorate_tree_handles:unpack(Packed, #{}))
+               || {_, _, _, Packed} <- quorate_tree_waits_stored:items(Entry)],
+    [{timer_stays_ended, [Kind]} || {timer, Kind} <- maps:keys(maps:get(begun, History, #{})),
+                                    not lists:member(Kind, Awaited)].

@@ -1,0 +1,63 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Tells the wrapper what a server does between two readings. Only a durable tree acts on that,
+%% but a running tree may become one. These are the notices:
+%%
+%% ```
+%%   {handled, Stamp}           for the first message after a reading of a durable tree
+%%   {deferred, Ref}            a callback has returned without its reply
+%%   {work, Stamps, Handles}    a reading has found new work, whose end will outdate it
+%% '''
+-module(quorate_tree_activity).
+
+-export([event/3, was_read/3]).
+
+-include("../quorate_tree.hrl").
+
+-dialyzer({no_improper_lists, event/3}).
+
+-define(CALL, '$quorate_tree_call').
+-define(HAS_TOLD, '$quorate_tree_has_told').
+-define(WORK, '$quorate_tree_told_work').
+
+%% @doc Called by the hook. A save would have to wait for the callback, so the notice follows it.
+-spec event(quorate_tree_otp:call_event(), Wrapper :: pid(), atomics:atomics_ref()) -> ok.
+event({call, From, _}, _, _) ->
+    _ = put(?CALL, From),
+    ok;
+event({reply, From}, Wrapper, Stamps) ->
+    _ = get(?CALL) =:= From andalso erase(?CALL),
+    handled(Wrapper, Stamps);
+event(handled, Wrapper, Stamps) ->
+    ok = case erase(?CALL) of
+             {_, [alias | Ref]} -> tell({deferred, Ref}, Wrapper);
+             _ -> ok
+         end,
+    handled(Wrapper, Stamps);
+event(_, _, _) ->
+    ok.
+
+-spec was_read(quorate_tree_process:reading(), Wrapper :: pid(), atomics:atomics_ref()) -> ok.
+was_read(Reading, Wrapper, Stamps) ->
+    _ = erase(?HAS_TOLD),
+    Work = [Each || #{waits := #{work := All}} <- [Reading], Each <- maps:to_list(All)],
+    New = case put(?WORK, Work) of
+              undefined -> Work;
+              Told -> Work -- Told
+          end,
+    case New of
+        [] -> ok;
+        _ -> tell({work, Stamps, New}, Wrapper)
+    end.
+
+%% Internals
+
+handled(Wrapper, Stamps) ->
+    case put(?HAS_TOLD, true) of
+        true -> ok;
+        undefined -> tell({handled, atomics:get(Stamps, 1)}, Wrapper)
+    end.
+
+tell(Notice, Wrapper) ->
+    Wrapper ! {?TAG, Notice},
+    ok.

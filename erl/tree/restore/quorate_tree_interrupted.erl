@@ -1,0 +1,124 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Ends the work of a saved process (quorate_tree_work), and tells its owner as OTP would if
+%% that work had exited with the reason `interrupted'. Nothing is started again.
+-module(quorate_tree_interrupted).
+
+-export([counterparts/1, kill/2]).
+-export([has_ended/2, signals/2, report/2, log/2]).
+
+-export_type([report/0]).
+
+-type report() :: #{type := quorate_tree_work:type(), name := binary(), count := pos_integer(),
+                    told := signal | after_start | nobody, atom() => term()}.
+
+-define(KILL_MS, 1000).
+-define(LOGGED_MAX, 5).
+
+%% In the job
+
+%% @doc Kills the work that these entries wait for, so that a retry never overlaps it. A task under
+%% an outside supervisor may have outlived its owner. Returns a dead local handle for each that has
+%% ended, because `is_process_alive/1' and the like raise for those of other nodes.
+-spec counterparts([quorate_tree_value:entry()]) -> quorate_tree_handles:counterparts().
+counterparts(All) ->
+    Entries = [Entry || #{format := 3} = Entry <- All],
+    Items = lists:flatmap(fun quorate_tree_waits_stored:items/1, Entries),
+    Parts = lists:flatmap(fun quorate_tree_value:parts/1, Entries)
+        ++ [Packed || {_, _, _, Packed} <- Items],
+    Named = maps:from_list([{Handle, Vm}
+                            || Part <- Parts, Names <- [quorate_tree_handles:names_in(Part)],
+                               {Handle, {work, Vm}} <- maps:to_list(Names)]),
+    Awaited = maps:with([Handle || {work, _, _, Packed} <- Items,
+                                   #{handle := Handle} = Work
+                                       <- [quorate_tree_handles:unpack(Packed, #{})],
+                                   is_awaited(Work)], Named),
+    maps:foreach(fun kill_at/2,
+                 maps:groups_from_list(fun(Pid) -> {node(Pid), map_get(Pid, Named)} end,
+                                       lists:filter(fun erlang:is_pid/1, maps:keys(Awaited)))),
+    maps:from_list([{{ended, Handle}, dead(Handle)}
+                    || {Handle, Vm} <- maps:to_list(Named),
+                       is_map_key(Handle, Awaited) orelse Vm =/= quorate_tree_handles:vm()]).
+
+%% @doc Other nodes call this. The pids of an old state may be in use again, so it kills only work
+%% whose owner has exited.
+-spec kill([pid()], Vm :: integer()) -> ok.
+kill(Pids, Vm) ->
+    Orphans = [Pid || Vm =:= quorate_tree_handles:vm(), Pid <- Pids,
+                      Owner <- [quorate_tree_work_table:owner(Pid)], is_pid(Owner),
+                      not is_process_alive(Owner)],
+    Until = quorate_deadline:in(?KILL_MS),
+    lists:foreach(fun(Pid) ->
+                          Ref = erlang:monitor(process, Pid),
+                          true = exit(Pid, kill),
+                          receive {'DOWN', Ref, _, _, _} -> ok
+                          after quorate_deadline:left(Until) -> ok
+                          end
+                  end, Orphans).
+
+%% In the restored process
+
+%% @doc Work lives on if nobody waits for it, or if the new `init' has begun it again.
+-spec has_ended(quorate_tree_work:work(), MonitorsOfInit :: #{reference() => true}) -> boolean().
+has_ended(#{monitors := [_ | _] = Monitors}, OfInit) ->
+    not lists:any(fun({Ref, _}) -> is_map_key(Ref, OfInit) end, Monitors);
+has_ended(#{handle := Handle, is_of_init := IsOfInit}, _) ->
+    not (quorate_tree_work_table:is_running(Handle)
+         orelse IsOfInit andalso quorate_tree_work_table:running(self()) =/= []).
+
+%% @doc A task whose result has reached its owner has ended normally.
+-spec signals(quorate_tree_work:work(), TrapsExits :: boolean()) -> [tuple()].
+signals(#{handle := Handle, monitors := Monitors, is_linked := IsLinked} = Work, TrapsExits) ->
+    Reason = case Work of #{is_finished := true} -> normal; #{} -> interrupted end,
+    Class = case is_port(Handle) of true -> port; false -> process end,
+    Downs = [{Tag, Ref, Class, Handle, Reason} || {Ref, Tag} <- Monitors],
+    case IsLinked andalso TrapsExits of
+        true -> [{'EXIT', Handle, Reason} | Downs];
+        false -> Downs
+    end.
+
+-spec report([quorate_tree_work:work()], TrapsExits :: boolean()) -> [report()].
+report(Ended, TrapsExits) ->
+    Row = fun(Work) ->
+                  Told = quorate_tree_after_start:told(signals(Work, TrapsExits) =/= []),
+                  (maps:with([type, name], Work))#{told => Told}
+          end,
+    Groups = maps:groups_from_list(Row, [Work || #{is_finished := false} = Work <- Ended]),
+    [Each#{count => length(Alike)} || {Each, Alike} <- maps:to_list(Groups)].
+
+-spec log(module(), [report()]) -> ok.
+log(_, []) ->
+    ok;
+log(Module, Reports) ->
+    case quorate_tree_host:own() of
+        none ->
+            ok;
+        Host ->
+            logger:warning("quorate: in tree ~ts, work of ~ts was interrupted: ~ts; "
+                           "Quorate.Tree.info/1 lists all of it",
+                           [quorate_tree_host:name(Host), quorate_log:text(Module),
+                            lists:join(", ", lists:map(fun text/1,
+                                                       lists:sublist(Reports, ?LOGGED_MAX)))])
+    end.
+
+%% Internals
+
+is_awaited(#{monitors := Monitors, is_linked := IsLinked}) -> IsLinked orelse Monitors =/= [].
+
+%% The work of a node that can't be reached is out of anybody's reach.
+kill_at({Node, Vm}, Pids) when Node =:= node() ->
+    kill(Pids, Vm);
+kill_at({Node, Vm}, Pids) ->
+    try lists:member(Node, nodes(connected))
+            andalso quorate_remote:erpc(Node, ?MODULE, kill, [Pids, Vm], ?KILL_MS)
+    catch error:_ -> ok
+    end.
+
+dead(Pid) when is_pid(Pid) -> quorate_tree_handles:new_dead_pid();
+dead(Port) when is_port(Port) -> quorate_tree_runtime:closed_port();
+dead(_) -> make_ref().
+
+text(#{type := Type, name := Name, count := Count, told := Told}) ->
+    [integer_to_list(Count), " x ", string:trim([atom_to_list(Type), " ", Name]),
+     map_get(Told, #{signal => " (reported by a signal)", after_start => " (left to after_start)",
+                     nobody => " (nobody is told)"})].

@@ -1,0 +1,98 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc The tasks and spawned processes of all trees of a virtual machine, by their owners. The
+%% collector fills the table from its trace, so it also has those to which no link, monitor or state
+%% leads. What such a process starts in turn has the same owner.
+%%
+%% The rows are `{{Owner, Pid}, Began, Function}' and `{Pid, Owner}'. Without a collector there is
+%% no table.
+-module(quorate_tree_work_table).
+
+-export([new/0, event/1, remove/1]).
+-export([of_owner/1, running/1, owner/1, is_running/1]).
+
+-export_type([row/0]).
+
+-include("../quorate_tree_otp.hrl").
+
+%% `Began' is monotonic, in nanoseconds.
+-type row() :: {pid(), Began :: integer(), task | {module(), atom()}}.
+
+%% In the collector
+
+-spec new() -> ok.
+new() ->
+    ?MODULE = ets:new(?MODULE, [named_table, ordered_set]),
+    ok.
+
+%% @doc The caller gets `{{?MODULE, Pid}, _, process, _, _}' when a listed process has exited.
+-spec event(TraceMessage :: tuple()) -> ok.
+event({_, Parent, spawn, Pid, Call, Now}) ->
+    case {quorate_tree_runtime:spawned(Call), owner(Pid)} of
+        {task, none} ->
+            add(Pid, Parent, Now, task);
+        {{Module, Name}, none} ->
+            case quorate_tree_events:caller({Module, Name, 0}) of
+                user -> add(Pid, Parent, Now, {Module, Name});
+                _ -> ok
+            end;
+        _ ->
+            ok
+    end;
+%% A task belongs to its caller rather than to its supervisor, which may be outside of the tree.
+event({_, Caller, return_from, {?TASK_SUPERVISOR, _, _}, Result, Now}) ->
+    case Result of
+        {ok, Pid} when is_pid(Pid) -> add(Pid, Caller, Now, task);
+        #{pid := Pid} when is_pid(Pid) -> add(Pid, Caller, Now, task);
+        _ -> ok
+    end;
+event(_) ->
+    ok.
+
+-spec remove(pid()) -> ok.
+remove(Pid) ->
+    _ = [ets:delete(?MODULE, {Owner, Pid}) || {_, Owner} <- ets:take(?MODULE, Pid)],
+    ok.
+
+%% Anywhere
+
+%% @doc Includes the processes that have just exited.
+-spec of_owner(pid()) -> [row()].
+of_owner(Owner) ->
+    try ets:select(?MODULE, [{{{Owner, '$1'}, '$2', '$3'}, [], [{{'$1', '$2', '$3'}}]}])
+    catch error:badarg -> []
+    end.
+
+-spec running(Owner :: pid()) -> [row()].
+running(Owner) -> [Row || {Pid, _, _} = Row <- of_owner(Owner), is_running(Pid)].
+
+-spec owner(pid()) -> pid() | none.
+owner(Pid) ->
+    try ets:lookup(?MODULE, Pid) of
+        [{_, Owner}] -> Owner;
+        [] -> none
+    catch
+        error:badarg -> none
+    end.
+
+%% @doc A reference is that of a socket of the module `socket'.
+-spec is_running(pid() | port() | reference()) -> boolean().
+is_running(Pid) when is_pid(Pid), node(Pid) =:= node() -> is_process_alive(Pid);
+is_running(Pid) when is_pid(Pid) -> owner(Pid) =/= none;
+is_running(Port) when is_port(Port) ->
+    node(Port) =:= node() andalso is_list(erlang:port_info(Port));
+is_running(Ref) -> quorate_tree_runtime:socket(Ref) =:= open.
+
+%% Internals
+
+add(Pid, Starter, Began, Function) ->
+    Owner = case owner(Starter) of
+                none -> Starter;
+                Above -> Above
+            end,
+    _ = case owner(Pid) of
+            none -> quorate_remote:monitor(Pid, {?MODULE, Pid});
+            Earlier -> ets:delete(?MODULE, {Earlier, Pid})
+        end,
+    true = ets:insert(?MODULE, [{{Owner, Pid}, Began, Function}, {Pid, Owner}]),
+    ok.

@@ -1,0 +1,88 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc The work that a graceful stop waits for. A part of quorate_tree_wrapper, which answers
+%% without asking any process of the tree.
+-module(quorate_tree_running).
+
+-export([list/1, awake/1, watch/3, ended/2, with_replies/2]).
+
+-include("../quorate_tree.hrl").
+-include("quorate_tree_wrapper.hrl").
+
+%% An older socket is a lasting connection.
+-define(SOCKET_MS, 60000).
+
+%% @doc Leaves out what `init' has started. Only a durable tree waits for more than its tasks.
+-spec list(#wrapper{}) -> [pid() | port() | reference()].
+list(Wrapper) -> lists:usort([Handle || {_, _, Handle} <- by_owner(Wrapper)]).
+
+%% @doc Returns the processes of a durable tree whose work keeps it from sleeping.
+-spec awake(#wrapper{}) -> [#{path := quorate_tree:path(), module := module(), reason := work}].
+awake(#wrapper{options = Options} = Wrapper) ->
+    lists:usort([#{path => Path, module => Module, reason => work}
+                 || quorate_tree_spec:is_durable(Options), {Path, Module, _} <- by_owner(Wrapper)]).
+
+%% @doc Takes the notice of quorate_tree_activity.
+-spec watch(atomics:atomics_ref(), [{Handle :: term(), IsOfInit :: boolean()}], #wrapper{}) ->
+          #wrapper{}.
+watch(Stamps, New, #wrapper{work = Work} = Wrapper) ->
+    Added = [{monitor_work(Handle), {Handle, awaited_until(Handle, IsOfInit), Stamps}}
+             || {Handle, IsOfInit} <- New],
+    Wrapper#wrapper{work = maps:merge(Work, maps:from_list(Added))}.
+
+%% @doc Work may end without a message to its owner, whose entry must not list it any longer.
+-spec ended(reference(), #wrapper{}) -> #wrapper{}.
+ended(Ref, #wrapper{work = Work} = Wrapper) ->
+    {{_, _, Stamps}, Rest} = maps:take(Ref, Work),
+    ok = quorate_tree_hook:touch(Stamps),
+    quorate_tree_changes:note(Wrapper#wrapper{work = Rest}).
+
+%% @doc Adds the replies that are owed to a snapshot.
+-spec with_replies(quorate_tree_value:value(), #wrapper{}) -> quorate_tree_value:value().
+with_replies({?TAG, Format, Map} = Value, #wrapper{tree = Tree} = Wrapper) ->
+    case deferred(Wrapper) of
+        [] ->
+            Value;
+        Calls ->
+            ByPid = maps:groups_from_list(fun({_, #call{process = Pid}}) -> Pid end, Calls),
+            Owed = [#{path => Path, module => Module, type => reply, name => <<>>,
+                      count => length(Own), told => signal}
+                    || {Path, #proc{pid = Pid, module = Module}} <- quorate_tree_walk:list(Tree),
+                       #{Pid := Own} <- [ByPid]],
+            {?TAG, Format, Map#{work => Owed ++ maps:get(work, Map, [])}}
+    end.
+
+%% Internals
+
+by_owner(#wrapper{tree = Tree, options = Options, work = Work} = Wrapper) ->
+    IsDurable = quorate_tree_spec:is_durable(Options),
+    Seen = [{Stamps, Handle} || IsDurable, {Handle, Until, Stamps} <- maps:values(Work),
+                                quorate_deadline:now_ms() < Until]
+        ++ [{Pid, Ref} || {Ref, #call{process = Pid}} <- deferred(Wrapper)],
+    Known = maps:groups_from_list(fun({Owner, _}) -> Owner end, fun({_, Each}) -> Each end, Seen),
+    [{Path, Module, Handle}
+     || {Path, #proc{module = Module} = Proc} <- quorate_tree_walk:list(Tree),
+        Handle <- of_process(Proc, IsDurable, Known)].
+
+of_process(#proc{kind = task, pid = Pid, origin = Origin, rule = Rule}, _, _)
+  when Origin =/= init, Rule =/= fresh ->
+    lists:filter(fun erlang:is_process_alive/1, [Pid]);
+of_process(#proc{pid = Server, first = #{stamps := Stamps}} = Proc, IsDurable, Known) ->
+    [Pid || {Pid, _, Function} <- quorate_tree_walk:work(Proc), IsDurable orelse Function =:= task]
+        ++ maps:get(Stamps, Known, []) ++ maps:get(Server, Known, []);
+of_process(_, _, _) ->
+    [].
+
+deferred(#wrapper{control = Control, options = #{durable := true}}) ->
+    [Each || {_, #call{is_deferred = true}} = Each
+                 <- maps:to_list(quorate_tree_control:active(Control))];
+deferred(_) ->
+    [].
+
+awaited_until(_, true) -> quorate_deadline:now_ms();
+awaited_until(Pid, _) when is_pid(Pid) -> infinity;
+awaited_until(_, _) -> quorate_deadline:in(?SOCKET_MS).
+
+monitor_work(Pid) when is_pid(Pid) -> quorate_remote:monitor(Pid, 'DOWN');
+monitor_work(Port) when is_port(Port) -> erlang:monitor(port, Port);
+monitor_work(Ref) -> quorate_tree_runtime:monitor_socket(Ref).
