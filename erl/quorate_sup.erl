@@ -17,7 +17,8 @@
 %% No node adopts sooner, whatever `adopt_after' says.
 -define(ADOPT_AFTER_MIN_MS, 5000).
 -define(CLUSTER_ONLY, [quorate_credentials, quorate_server_greeter, quorate_stuck_work,
-                       quorate_neighbours, quorate_load, quorate_heaviest, quorate_round_trips]).
+                       quorate_neighbours, quorate_load, quorate_heaviest, quorate_round_trips,
+                       quorate_server_mark_repair]).
 
 %% @doc Starts the parts that the settings ask for. When it returns, they run and have a
 %% lease. An error is one line that says what to do.
@@ -168,6 +169,8 @@ init(#{own := Own, others := Others, capacity := Capacity, journal := Journal,
               #{id => quorate_clock_watch, start => {quorate_clock_watch, start_link, []}},
               #{id => quorate_hang_watch, start => {quorate_hang_watch, start_link, []}},
               #{id => quorate_stuck_work, start => {quorate_stuck_work, start_link, []}},
+              #{id => quorate_server_mark_repair,
+                start => {quorate_server_mark_repair, start_link, []}},
               #{id => quorate_unreachable, start => {quorate_unreachable, start_link, []}},
               #{id => quorate_server_reporter,
                 start => {quorate_server_reporter, start_link, [Others =:= [local]]}},

@@ -12,10 +12,11 @@
 %%
 %% Changing a mark needs a leader, and writes must work without one. So a separate process, the
 %% setter, makes any change that follows a write, and repeats it until the members accept it. Each
-%% change first ends the previous setter, which keeps the changes in order.
+%% change first ends the previous setter, which keeps the changes in order. A change that has got
+%% no answer can still overtake later ones, so it is reported to quorate_server_mark_repair.
 -module(quorate_server_job_mark).
 
--export([new/1, of_options/1, before_write/4, follow/3, renew/2]).
+-export([new/1, of_options/1, wanted/1, before_write/4, follow/3, renew/2]).
 
 -export_type([marker/0]).
 
@@ -68,12 +69,14 @@ follow(Counts, {Mark, Previous} = Marker, Owner) ->
 -spec renew(marker(), owner()) -> ok | {error, term()}.
 renew({Mark, _}, Owner) -> set(Mark, Owner, ?CALL_MS).
 
-%% Internals
-
+%% @doc Returns the mark for the counts of an outbox.
+-spec wanted(Counts :: map()) -> mark().
 wanted(#{failed := _}) -> failed;
 wanted(#{failing := _}) -> failing;
 wanted(#{held := Held}) when Held > 0 -> failing;
 wanted(#{}) -> none.
+
+%% Internals
 
 %% Lets the setter finish a call that it has begun.
 stop(none) ->
@@ -99,8 +102,11 @@ set_after(PauseMs, Mark, Owner, WriterMonitor) ->
     end.
 
 set(Mark, {Id, Epoch}, Timeout) ->
-    case quorate_client:repeatable(quorate, change_sandbox, [Id, #{job_status => {Mark, Epoch}}],
-                                   Timeout) of
+    Members = quorate_node_table:members(),
+    Doubt = fun(Answer) -> ok = quorate_server_mark_repair:add(Id, Members), Answer end,
+    case quorate_call:repeatable(quorate, change_sandbox, [Id, #{job_status => {Mark, Epoch}}],
+                                 Timeout, Doubt) of
+        {error, timeout} = Unknown -> Doubt(Unknown);
         {error, {badarg, {unknown_option, job_status}}} -> {error, unsupported};
         Answer -> Answer
     end.
