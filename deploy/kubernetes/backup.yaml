@@ -18,16 +18,35 @@ spec:
       template:
         spec:
           restartPolicy: Never
-          # Gives the process access to the key by its group.
           securityContext:
+            runAsNonRoot: true
+            # nobody, as a number: a kubelet can't verify a name.
+            runAsUser: 65534
+            runAsGroup: 65534
+            seccompProfile:
+              type: RuntimeDefault
+            # Gives the process access to the key by its group.
             fsGroup: 65534
           containers:
             - name: backup
-              # It needs libzstd1, and for S3 libcurl4 and ca-certificates.
+              # It needs libzstd1, libcurl4 and ca-certificates, which `mix quorate.gen.release` adds.
               image: registry.example.com/app:1.0.0
+              securityContext:
+                allowPrivilegeEscalation: false
+                capabilities:
+                  drop: [ALL]
+              resources:
+                requests:
+                  cpu: 100m
+                  memory: 256Mi
               command: [/bin/sh, -ec]
               args:
                 - |
+                  # Any member with a majority will do.
+                  for pod in app-0 app-1 app-2; do
+                    export RELEASE_NODE="app@$pod.app-nodes.$POD_NAMESPACE.svc.cluster.local"
+                    if /app/bin/quorate wait --timeout 10; then break; fi
+                  done
                   /app/bin/quorate backup create "$BACKUP_URL" --key-file /backup/key
                   /app/bin/quorate backup prune "$BACKUP_URL" --key-file /backup/key
               envFrom:
@@ -38,9 +57,6 @@ spec:
                   valueFrom:
                     fieldRef:
                       fieldPath: metadata.namespace
-                # The command asks the embedded member of this node.
-                - name: RELEASE_NODE
-                  value: "app@app-0.app-nodes.$(POD_NAMESPACE).svc.cluster.local"
                 - name: RELEASE_COOKIE
                   valueFrom:
                     secretKeyRef:
@@ -69,16 +85,35 @@ spec:
       template:
         spec:
           restartPolicy: Never
-          # Gives the process access to the key by its group.
           securityContext:
+            runAsNonRoot: true
+            # nobody, as a number: a kubelet can't verify a name.
+            runAsUser: 65534
+            runAsGroup: 65534
+            seccompProfile:
+              type: RuntimeDefault
+            # Gives the process access to the key by its group.
             fsGroup: 65534
           containers:
             - name: drill
-              # It needs libzstd1, and for S3 libcurl4 and ca-certificates.
+              # It needs libzstd1, libcurl4 and ca-certificates, which `mix quorate.gen.release` adds.
               image: registry.example.com/app:1.0.0
+              securityContext:
+                allowPrivilegeEscalation: false
+                capabilities:
+                  drop: [ALL]
+              resources:
+                requests:
+                  cpu: 100m
+                  memory: 256Mi
               command: [/bin/sh, -ec]
               args:
                 - |
+                  # Any member with a majority will do.
+                  for pod in app-0 app-1 app-2; do
+                    export RELEASE_NODE="app@$pod.app-nodes.$POD_NAMESPACE.svc.cluster.local"
+                    if /app/bin/quorate wait --timeout 10; then break; fi
+                  done
                   /app/bin/quorate backup drill "$BACKUP_URL" --key-file /backup/key --dir /scratch
               envFrom:
                 - secretRef:
@@ -88,9 +123,6 @@ spec:
                   valueFrom:
                     fieldRef:
                       fieldPath: metadata.namespace
-                # The command asks the embedded member of this node.
-                - name: RELEASE_NODE
-                  value: "app@app-0.app-nodes.$(POD_NAMESPACE).svc.cluster.local"
                 - name: RELEASE_COOKIE
                   valueFrom:
                     secretKeyRef:

@@ -46,8 +46,14 @@ spec:
     spec:
       # 5 s more than stop_timeout.
       terminationGracePeriodSeconds: 30
-      # This lets an image that runs as nobody use any kind of volume, and mounted secrets.
       securityContext:
+        runAsNonRoot: true
+        # nobody, as a number: a kubelet can't verify a name.
+        runAsUser: 65534
+        runAsGroup: 65534
+        seccompProfile:
+          type: RuntimeDefault
+        # This lets an image that runs as nobody use any kind of volume, and mounted secrets.
         fsGroup: 65534
       # The cluster survives the loss of a zone or a machine if it has pods in three of them
       # (docs/operations/zones.md).
@@ -80,6 +86,15 @@ spec:
       containers:
         - name: app
           image: registry.example.com/app:1.0.0
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities:
+              drop: [ALL]
+          # Adjust these to your application. A pod that gets too little CPU loses its lease.
+          resources:
+            requests:
+              cpu: 500m
+              memory: 512Mi
           env:
             - name: POD_IP
               valueFrom:

@@ -89,7 +89,7 @@ defmodule Quorate.GenReleaseTest do
       refute File.read!("Dockerfile") =~ "libpq5"
       Generator.run(["--platform", platform])
       image = File.read!("Dockerfile")
-      assert image =~ ~r/FROM runner.*libpq5.*ca-certificates.*\nUSER/s
+      assert image =~ ~r/FROM runner.*libpq5.*\nUSER/s
       refute image =~ "volume"
 
       Mix.shell(Mix.Shell.Process)
@@ -99,6 +99,38 @@ defmodule Quorate.GenReleaseTest do
       assert_received {:mix_shell, :info, ["\nGive each node" <> advice]}
       refute advice =~ "QUORATE_FOUND"
     end
+  end
+
+  test "every image gets the libraries for backups and alerts, and an init process" do
+    File.write!("Dockerfile", @dockerfile <> ~s(# ENTRYPOINT ["/tini", "--"]\nCMD ["server"]\n))
+    Generator.run([])
+    [_, image] = String.split(File.read!("Dockerfile"), "FROM runner")
+    assert image =~ ~r/libcurl4 libzstd1 ca-certificates\n.* tini\nENTRYPOINT .*\nUSER/s
+  end
+
+  test "an entry point and an inherited command stay" do
+    Mix.shell(Mix.Shell.Process)
+
+    for line <- [~s(ENTRYPOINT ["mine"]), ~s(CMD ["mine"])] do
+      File.write!("Dockerfile", String.replace(@dockerfile, "AS runner", "AS runner\n" <> line))
+      Generator.run([])
+      refute File.read!("Dockerfile") =~ "tini"
+      assert_received {:mix_shell, :info, ["* check Dockerfile. Its ENTRYPOINT" <> _]}
+    end
+  end
+
+  test "the manual's data_dir leads to the volume, and any other gets advice" do
+    File.mkdir!("config")
+    Mix.shell(Mix.Shell.Process)
+
+    for dir <- ~w(/var/lib/shop /var/lib/shop/ /data/shop /mnt/shop) do
+      File.write!("config/prod.exs", ~s(import Config\nconfig :quorate, data_dir: "#{dir}"\n))
+      Generator.run([])
+    end
+
+    assert Regex.scan(~r/ln -s .*/, File.read!("Dockerfile")) == [["ln -s /data /var/lib/shop"]]
+    assert_received {:mix_shell, :info, ["* check data_dir. " <> advice]}
+    assert advice =~ "/mnt/shop"
   end
 
   test "a libpq5 that was added by hand counts only in the last stage" do
@@ -172,7 +204,7 @@ defmodule Quorate.GenReleaseTest do
       assert File.read!("Dockerfile") =~ ~r/liblmdb-dev.*\nENV XDG_DATA_HOME/s
       assert String.contains?(File.read!("Dockerfile"), "libpq5") == has_apt?
 
-      for package <- ~w(libpq5 liblmdb0), not has_apt? do
+      for package <- ~w(libpq5 libcurl4 tini liblmdb0), not has_apt? do
         assert_received {:mix_shell, :error, ["* edit Dockerfile by hand. " <> advice]}
         assert advice =~ package
       end

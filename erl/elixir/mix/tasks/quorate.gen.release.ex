@@ -12,10 +12,10 @@ defmodule Mix.Tasks.Quorate.Gen.Release do
   |---|---|
   | `mix.exs` | the step `Quorate.Release.add_cli/1`, for the command line `bin/quorate` |
   | `rel/env.sh.eex` | a long node name with the host's address, unless the environment has a name |
-  | `Dockerfile`, if there is one | the data directory `/data`; with Quorate from git, also the packages that compile and run its daemon |
+  | `Dockerfile`, if there is one | the data directory `/data`, with a link from `/var/lib/APP`; the libraries for backups and alerts; `tini` as the init process, unless there is an `ENTRYPOINT`; with Quorate from git, also the packages that compile and run its daemon |
 
   With `--platform render`, `gigalixir` or `ecs`, it also adds the settings for nodes without volumes
-  to `config/runtime.exs`, and the libraries for PostgreSQL, backups and alerts to the image; see the
+  to `config/runtime.exs`, and the library for PostgreSQL to the image; see the
   guide "One or two nodes with PostgreSQL". These settings read the cluster's name from
   `QUORATE_CLUSTER`, unless your configuration already names the cluster.
 
@@ -43,10 +43,10 @@ defmodule Mix.Tasks.Quorate.Gen.Release do
     $(grep -q bookworm /etc/os-release || echo libllhttp9.2)
   """
 
-  @database_libraries """
-  # Quorate loads these for PostgreSQL, and for backups to S3 and alerts.
-  RUN apt-get update && apt-get install -y --no-install-recommends \\
-    libpq5 libcurl4 libzstd1 ca-certificates
+  @init """
+  # An init process passes signals on, and reaps the processes that the node leaves behind.
+  RUN apt-get update && apt-get install -y --no-install-recommends tini
+  ENTRYPOINT ["/usr/bin/tini", "-s", "--"]
 
   """
 
@@ -309,7 +309,7 @@ defmodule Mix.Tasks.Quorate.Gen.Release do
 
     additions =
       [{"XDG_DATA_HOME", note <> @data, "USER nobody"}] ++
-        database_packages(text) ++ own_packages()
+        data_links() ++ loaded_libraries(text) ++ init_process(text) ++ own_packages()
 
     case Enum.flat_map_reduce(additions, String.replace(text, @with_volume, note), &insert/2) do
       {[], new} -> {:ok, new}
@@ -317,15 +317,71 @@ defmodule Mix.Tasks.Quorate.Gen.Release do
     end
   end
 
-  # Only the last stage becomes the image.
-  defp database_packages(text) do
-    image = text |> String.split(~r/^FROM /mi) |> List.last()
+  # The manual's `data_dir` is /var/lib/APP, which `nobody` can't create, and which isn't on the
+  # volume. Any other path may be on a volume of its own, and a link would lead out of that.
+  defp data_links do
+    configured = Enum.filter(Config.values(Config.production(), [:data_dir]), &is_binary/1)
+    usual = for app <- List.wrap(Mix.Project.config()[:app]), do: "/var/lib/#{app}"
+    {linked, others} = Enum.split_with(configured, &(&1 =~ ~r"\A/var/lib/[\w-]+/?\z"))
 
-    if configured?([:postgres_url, :postgres_url_file, :postgres_failover]) and
-         not has?(image, "libpq5"),
-       do: [{"libpq5 libcurl4", @database_libraries, "USER nobody"}],
-       else: []
+    for dir <- others, not String.starts_with?(dir <> "/", "/data/") do
+      Mix.shell().info(
+        "* check data_dir. In the image, #{dir} must be on a volume that `nobody` can write to. " <>
+          "Without that setting, the states are in /data."
+      )
+    end
+
+    for dir <- if(configured == [], do: usual, else: linked) do
+      dir = String.trim_trailing(dir, "/")
+      {dir, "# This `data_dir` leads to /data too.\nRUN ln -s /data #{dir}\n\n", "USER nobody"}
+    end
   end
+
+  defp loaded_libraries(text) do
+    has_database? = configured?([:postgres_url, :postgres_url_file, :postgres_failover])
+
+    packages(text, if(has_database?, do: ~w(libpq5), else: []), "PostgreSQL") ++
+      packages(text, ~w(libcurl4 libzstd1 ca-certificates), "backups and alerts")
+  end
+
+  defp packages(text, wanted, purpose) do
+    case Enum.reject(wanted, &has?(last_stage(text), &1)) do
+      [] ->
+        []
+
+      missing ->
+        lines = """
+        # Quorate needs this for #{purpose}.
+        RUN apt-get update && apt-get install -y --no-install-recommends #{Enum.join(missing, " ")}
+
+        """
+
+        [{:missing, lines, "USER nobody"}]
+    end
+  end
+
+  # A new ENTRYPOINT would replace the user's, and discard the CMD of an earlier stage.
+  defp init_process(text) do
+    inherits_command? = text =~ ~r/^\s*CMD\b/mi and not (last_stage(text) =~ ~r/^\s*CMD\b/mi)
+
+    cond do
+      not (inherits_command? or text =~ ~r/^\s*ENTRYPOINT\b/mi) ->
+        [{:missing, @init, "USER nobody"}]
+
+      has?(text, "tini") or has?(text, "dumb-init") ->
+        []
+
+      true ->
+        Mix.shell().info(
+          "* check Dockerfile. Its ENTRYPOINT should be an init process like tini."
+        )
+
+        []
+    end
+  end
+
+  # Only the last stage becomes the image.
+  defp last_stage(text), do: text |> String.split(~r/^FROM /mi) |> List.last()
 
   defp own_packages do
     if ships_programs?() do
@@ -338,9 +394,9 @@ defmodule Mix.Tasks.Quorate.Gen.Release do
     end
   end
 
-  # Returns the advice, if any, and the new text.
+  # Returns the advice, if any, and the new text. `sign` shows that the text has these lines.
   defp insert({sign, lines, anchor}, text) do
-    case {has?(text, sign), String.split(text, "\n" <> anchor)} do
+    case {sign != :missing and has?(text, sign), String.split(text, "\n" <> anchor)} do
       {true, _} ->
         {[], text}
 
