@@ -76,6 +76,7 @@ struct results_status {
     const char *consistency; /* linearizable, local */
     const struct bytes *failing_voters; /* whose stores keep failing */
     size_t failing_count;
+    size_t failed_disks;                 /* of those voters */
     const struct metric *const *metrics; /* metrics/metrics.h */
     const void *source;                  /* that they are read from */
 };

@@ -129,6 +129,9 @@ void results_put_status(struct buf *buf, const struct results_status *status)
         results_put_nodes(pair_key(&map, "failing_voters"),
                           status->failing_voters, status->failing_count);
     }
+    if (status->failed_disks > 0) {
+        pair_u64(&map, "failed_disks", status->failed_disks);
+    }
     put_map(&map, status, "links");
     put_map(&map, status, "snapshot");
     pair_key(&map, "member_versions"); /* its value follows */

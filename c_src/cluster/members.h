@@ -45,6 +45,7 @@ enum member_flag {
     MEMBER_FAILS_OVER = 512,    /* it has `postgres_failover` */
     MEMBER_HOLDS_WORK = 1024,   /* it has a database, and knows `hold_work` */
     MEMBER_HOLDS_TIMERS = 2048, /* it and its workers know `hold_timers` */
+    MEMBER_DISK_FAILED = 4096,  /* see node/monitoring/disk_watch.c */
     MEMBER_KNOWS_TREES = 8192,  /* every member since 0.9.0 */
     MEMBER_KNOWS_KEEP_SIZE = MEMBER_KNOWS_TREES,
     MEMBER_KEEPS_SIZE = 16384, /* it is leaving, but only for a successor */
@@ -92,6 +93,13 @@ static inline bool member_store_fails(const struct member *member)
 {
     return member != NULL && member->is_up &&
            (member->flags & MEMBER_STORE_FAILS) != 0;
+}
+
+/* Returns whether even the replicas that a member has can't be relied on. */
+static inline bool member_disk_has_failed(const struct member *member)
+{
+    return member_store_fails(member) &&
+           (member->flags & MEMBER_DISK_FAILED) != 0;
 }
 
 /* Returns how far a member is with its copy of the states: 0, 1 or 2. */

@@ -30,6 +30,7 @@ static bool is_ours(const char *name)
                                         "hold_version",
                                         "awaits_peers",
                                         "progress",
+                                        "probe",
                                         "log",
                                         "state.mdb",
                                         "state.mdb.new",

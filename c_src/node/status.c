@@ -28,6 +28,18 @@ static size_t find_failing_voters(const struct node *node,
     return count;
 }
 
+static size_t count_failed_disks(const struct node *node)
+{
+    const struct membership *now = consensus_membership(node);
+    size_t count = 0;
+
+    for (uint32_t i = 0; i < now->voter_count; i++) {
+        count += member_disk_has_failed(
+            members_by_id(&node->members, now->voters[i]));
+    }
+    return count;
+}
+
 static void put_status(struct node *node, const struct api_request *api,
                        struct buf *result)
 {
@@ -46,6 +58,7 @@ static void put_status(struct node *node, const struct api_request *api,
         .consistency = api->route == API_LOCAL ? "local" : "linearizable",
         .failing_voters = failing,
         .failing_count = find_failing_voters(node, failing),
+        .failed_disks = count_failed_disks(node),
         .metrics = monitoring_rows(node),
         .source = node,
     };

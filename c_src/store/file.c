@@ -2,6 +2,7 @@
 #include "store/file.h"
 
 #include "base/err.h"
+#include "store/disk_calls.h"
 
 #include <errno.h>
 #include <sys/statfs.h>
@@ -31,8 +32,8 @@ bool file_write_at(int fd, struct bytes bytes, uint64_t offset)
     size_t done = 0;
 
     while (done < bytes.size) {
-        ssize_t count = pwrite(fd, bytes.data + done, bytes.size - done,
-                               (off_t)(offset + done));
+        ssize_t count = disk_pwrite(fd, bytes.data + done, bytes.size - done,
+                                    (off_t)(offset + done));
 
         if (count < 0 && errno == EINTR) {
             continue;

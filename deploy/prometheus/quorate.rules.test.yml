@@ -135,6 +135,28 @@ tests:
         eval_time: 11m
         exp_samples:
           - {labels: 'ALERTS{alertname="QuorateSlowNetwork",alertstate="firing",severity="warning",instance="a",job="quorate-bad",member="q2@b"}', value: 1}
+  - name: QuorateDiskHung
+    interval: 1m
+    input_series:
+      - {series: 'quorate_disk_hung{job="quorate-bad",instance="a"}', values: '1x20'}
+      - {series: 'quorate_disk_hung{job="quorate-good",instance="a"}', values: '0x20'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="QuorateDiskHung",alertstate="firing"}', eval_time: 0m}
+      - expr: 'ALERTS{alertname="QuorateDiskHung",alertstate="firing"}'
+        eval_time: 2m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="QuorateDiskHung",alertstate="firing",severity="warning",instance="a",job="quorate-bad"}', value: 1}
+  - name: QuorateDataDirMissing
+    interval: 1m
+    input_series:
+      - {series: 'quorate_data_dir_missing{job="quorate-bad",instance="a"}', values: '1x20'}
+      - {series: 'quorate_data_dir_missing{job="quorate-good",instance="a"}', values: '0x20'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="QuorateDataDirMissing",alertstate="firing"}', eval_time: 0m}
+      - expr: 'ALERTS{alertname="QuorateDataDirMissing",alertstate="firing"}'
+        eval_time: 2m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="QuorateDataDirMissing",alertstate="firing",severity="critical",instance="a",job="quorate-bad"}', value: 1}
   - name: QuorateLogFull
     interval: 1m
     input_series:

@@ -94,6 +94,20 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} has {{ $value | humanizePercentage }} of its space left."
           runbook: docs/operations/runbook.md#quoratediskfilling
+      - alert: QuorateDiskHung
+        expr: quorate_disk_hung == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} does not answer."
+          runbook: docs/operations/runbook.md#quoratediskhung
+      - alert: QuorateDataDirMissing
+        expr: quorate_data_dir_missing == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The data directory of {{ $labels.instance }} is gone: a restart loses its data."
+          runbook: docs/operations/runbook.md#quoratedatadirmissing
       - alert: QuorateLogFull
         expr: quorate_log_full == 1
         for: 1m

@@ -386,7 +386,10 @@ inherit(Runs, #state{open = #{pid := Pid, start_time := Start} = Open0} = State)
 
 files(Dir) ->
     %% A directory may be a binary, which filelib:wildcard/2 does not take.
-    {ok, Names} = file:list_dir(Dir),
+    Names = case file:list_dir(Dir) of
+                {ok, Found} -> Found;
+                {error, _} -> [] % Opening the next file reports it.
+            end,
     lists:sort([{N, Path, filelib:file_size(Path)}
                 || Name <- Names, N <- number_in(Name), Path <- [filename:join(Dir, Name)]]).
 

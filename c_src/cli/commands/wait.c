@@ -48,6 +48,9 @@ static const char *missing_replicas(struct bytes status)
     if (!term_has(status, "states")) {
         return "its release is too old to report replicas";
     }
+    if (term_get_u64(status, "failed_disks") > 0) {
+        return "a disk hangs, fails or is gone, as `quorate health` shows";
+    }
     if (term_get_u64(status, "states_complete") >=
         term_get_u64(status, "states")) {
         return NULL;

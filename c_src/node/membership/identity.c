@@ -43,7 +43,8 @@ static int write_descriptor(const struct node *node)
 
 void identity_save(struct node *node)
 {
-    int rv = write_descriptor(node);
+    /* Another directory may be at its path now. */
+    int rv = node->is_dir_missing ? ERR_NOT_FOUND : write_descriptor(node);
 
     node->membership->is_descriptor_saved = rv == 0;
     if (rv != 0 && rv != node->membership->save_error) {
@@ -82,7 +83,9 @@ bool identity_bind(struct node *node)
     if (!node->membership->is_descriptor_saved) {
         identity_save(node);
     }
-    return node->membership->is_descriptor_saved;
+    /* A member that was bound keeps voting without its directory. */
+    return node->membership->is_descriptor_saved ||
+           (node->is_dir_missing && node->is_ready);
 }
 
 /* --- The first start ------------------------------------------------------ */

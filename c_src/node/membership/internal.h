@@ -118,7 +118,8 @@ struct progress {
     uint64_t run;
     uint64_t start; /* the last index of the own log when this run began */
     uint64_t due_ms;
-    bool is_changed; /* since the file was written */
+    bool is_changed;            /* since the file was written */
+    struct progress_save *save; /* NULL: none is under way */
 };
 
 enum { LINEAGE_RECOVERIES_MAX = 16 };
@@ -393,6 +394,7 @@ void leadership_turn(struct node *node);
 
 /* After the log was opened. */
 void progress_open(struct node *node);
+void progress_close(struct node *node);
 void progress_tick(struct node *node);
 void progress_tell(struct node *node, struct link *link);
 int progress_receive(struct node *node, struct link *link, struct bytes content,

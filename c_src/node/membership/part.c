@@ -106,6 +106,7 @@ const struct part membership_part = {
     .handlers = PART_HANDLERS(member_change_handlers, leadership_handlers,
                               versions_handlers, version_hold_handlers),
     .messages = hello_messages,
+    .close = progress_close,
     .tick = tick,
     .link_up = hello_link_up,
     .member_up = member_up,

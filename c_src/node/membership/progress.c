@@ -13,6 +13,7 @@
 #include "base/crc32c.h"
 #include "base/err.h"
 #include "base/fields.h"
+#include "base/mem.h"
 #include "node/links/clones.h"
 #include "node/membership/internal.h"
 
@@ -65,26 +66,60 @@ static void load(struct node *node)
     buf_close(&file);
 }
 
-/* After an error the next change tries again. */
-static void save(struct node *node)
-{
-    char path[PATH_SIZE_MAX];
+/* Another thread writes, since a disk that hangs would stop the loop. */
+struct progress_save {
+    struct progress *progress; /* NULL: the member has ended */
     struct buf file;
-    int fd;
+    char path[PATH_SIZE_MAX];
+};
 
-    path_of(node, path);
-    fd = open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
-    if (fd < 0) {
+static void write_file(void *arg)
+{
+    const struct progress_save *save = (const struct progress_save *)arg;
+    int fd = open(save->path, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
+
+    if (fd >= 0) {
+        (void)!write(fd, save->file.data, save->file.size);
+        (void)close(fd);
+    }
+}
+
+static void end_save(void *arg)
+{
+    struct progress_save *save = (struct progress_save *)arg;
+
+    if (save->progress != NULL) {
+        save->progress->save = NULL;
+    }
+    buf_close(&save->file);
+    mem_free(save);
+}
+
+/* After an error the next change tries again. */
+static void begin_save(struct node *node)
+{
+    struct progress_save *save = mem_alloc(sizeof(*save));
+
+    if (save == NULL) {
         return;
     }
-    buf_init(&file, FILE_SIZE);
-    fields_put(&file, file_fields, &node->membership->progress);
-    buf_put_u32(&file, crc32c(0, buf_bytes(&file)));
-    if (buf_error(&file) == 0) {
-        (void)!write(fd, file.data, file.size);
+    save->progress = &node->membership->progress;
+    save->progress->save = save;
+    path_of(node, save->path);
+    buf_init(&save->file, FILE_SIZE);
+    fields_put(&save->file, file_fields, save->progress);
+    buf_put_u32(&save->file, crc32c(0, buf_bytes(&save->file)));
+    if (buf_error(&save->file) != 0 ||
+        loop_work(node->loop, write_file, end_save, save) != 0) {
+        end_save(save);
     }
-    buf_close(&file);
-    (void)close(fd);
+}
+
+void progress_close(struct node *node)
+{
+    if (node->membership->progress.save != NULL) {
+        node->membership->progress.save->progress = NULL;
+    }
 }
 
 void progress_open(struct node *node)
@@ -183,8 +218,9 @@ void progress_tick(struct node *node)
         progress_tell(node, link);
     }
     clones_tell(node);
-    if (progress->is_changed) {
+    if (progress->is_changed && progress->save == NULL &&
+        !node->is_dir_missing) {
         progress->is_changed = false;
-        save(node);
+        begin_save(node);
     }
 }

@@ -224,6 +224,29 @@
           "The member acknowledges nothing until there is space, and "         \
           "`failure_tolerance` doesn't count it.",                             \
           "Free space on the disk of its data directory.")                     \
+    CHECK(data_dir_missing, MEMBER, CRITICAL, 0,                               \
+          "The data directory, or a file in it, was deleted, replaced or "     \
+          "mounted over. A restart would lose this member's data.",            \
+          "The member keeps voting and answers reads, but stores no states, "  \
+          "and `failure_tolerance` doesn't count it. It recovers if the "      \
+          "same files return.",                                                \
+          "Don't stop it yet. Move the directory back, or unmount what "       \
+          "hides it. If it is lost, run `quorate backup create URL` now. "     \
+          "Then replace the member if the others are a healthy majority; "     \
+          "otherwise restore that backup into a new cluster.")                 \
+    CHECK(disk_failing, MEMBER, CRITICAL, 0,                                   \
+          "The disk of the data directory is read-only, or reports errors.",   \
+          "`failure_tolerance` doesn't count the member, which exits when a "  \
+          "write to its log fails.",                                           \
+          "The kernel's log has the cause. Repair the file system and "        \
+          "restart the member, or replace the disk and the member.")           \
+    CHECK(disk_hung, MEMBER, WARNING, 0,                                       \
+          "A write or flush has been waiting for the disk for 10 s or more.",  \
+          "Until the disk answers, `failure_tolerance` doesn't count the "     \
+          "member, and `quorate wait --for replicas` fails. The member "       \
+          "stays ready, and keeps its role.",                                  \
+          "Don't stop another member. Check the volume and the kernel's "      \
+          "log. If the disk doesn't return, replace the member.")              \
     CHECK(disk_filling, MEMBER, WARNING, 0,                                    \
           "The disk of the data directory has less than 10 % and less than "   \
           "2 GiB of free space.",                                              \

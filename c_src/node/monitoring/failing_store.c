@@ -13,6 +13,7 @@ enum {
     QUIET_MS = 5000,   /* without a failure: the store works again */
     MEASURE_MS = 1000, /* the free space, meanwhile */
     FREE_BYTES_MIN = 1024 * 1024,
+    FLAGS = MEMBER_STORE_FAILS | MEMBER_DISK_FAILED,
 };
 
 /* A full disk counts while nothing is written, too. So does each refused value,
@@ -26,6 +27,18 @@ static bool is_failing_now(const struct node *node,
            file->is_failing || file->is_refusing ||
            file->refused != node->monitoring->failures.refused ||
            (disk->size_bytes > 0 && disk->free_bytes < FREE_BYTES_MIN);
+}
+
+static unsigned flags_of(const struct node *node)
+{
+    const struct store_failures *failures = &node->monitoring->failures;
+
+    if (disk_watch_has_failed(node)) {
+        return FLAGS;
+    }
+    return u64_minus(failures->last_ms, failures->first_ms) >= LASTING_MS
+               ? MEMBER_STORE_FAILS
+               : 0;
 }
 
 void failing_store_tick(struct node *node)
@@ -46,9 +59,5 @@ void failing_store_tick(struct node *node)
         failures->last_ms = 0;
     }
     failures->refused = file.refused;
-    membership_set_flags(node, MEMBER_STORE_FAILS,
-                         u64_minus(failures->last_ms, failures->first_ms) >=
-                                 LASTING_MS
-                             ? MEMBER_STORE_FAILS
-                             : 0);
+    membership_set_flags(node, FLAGS, flags_of(node));
 }

@@ -9,10 +9,12 @@
 #include "node/monitoring/alerting.h"
 #include "node/monitoring/capacity.h"
 #include "node/monitoring/checks.h"
+#include "node/monitoring/dir_probe.h"
 #include "node/monitoring/error_rates.h"
 #include "node/monitoring/monitoring.h"
 #include "node/shared/node.h"
 #include "node/shared/parts.h"
+#include "store/disk_calls.h"
 
 enum { MONITORING_PARTS_MAX = 32 };
 
@@ -35,6 +37,16 @@ struct store_failures {
     uint64_t refused; /* that of states_file() at the last tick */
 };
 
+struct disk_watch {
+    struct disk_calls_view calls;
+    uint64_t waited_ms; /* by the oldest of them */
+    struct dir_probe *probe;
+    struct dir_probe_result found;
+    uint64_t round_due_ms;
+    uint32_t flushed;    /* disk_calls_flushed() at the last round */
+    uint64_t flushed_ms; /* when it was seen to change */
+};
+
 struct monitoring {
     const struct metric *rows[MONITORING_PARTS_MAX]; /* NULL-terminated */
     struct history history;
@@ -45,6 +57,7 @@ struct monitoring {
     struct disk_query *disk_query; /* NULL: none is under way */
     uint64_t disk_due_ms;
     struct store_failures failures;
+    struct disk_watch watch;
     struct told told[MEMBERS_MAX];
     uint64_t tell_due_ms;
     struct alerting *alerting; /* NULL: no receiver is set */
@@ -67,7 +80,15 @@ void disk_tick(struct node *node);
 void disk_close(struct node *node);
 bool disk_is_filling(const struct disk_space *space);
 
-/* failing_store.c: sets and clears MEMBER_STORE_FAILS. */
+/* disk_watch.c: sets and clears `is_dir_missing`. */
+int disk_watch_start(struct node *node, struct buf *error) MUST_USE;
+void disk_watch_tick(struct node *node);
+void disk_watch_close(struct node *node);
+bool disk_watch_is_hung(const struct node *node);
+bool disk_watch_has_failed(const struct node *node);
+
+/* failing_store.c: sets and clears MEMBER_STORE_FAILS and MEMBER_DISK_FAILED.
+ */
 void failing_store_tick(struct node *node);
 
 /* heaviest.c, history.c, log_level.c */

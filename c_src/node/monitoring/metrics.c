@@ -18,6 +18,8 @@ static uint64_t cpu_us(void)
 }
 
 METRIC_READ(uptime, node->now_ms - node->started_ms)
+METRIC_READ(disk_hung, disk_watch_is_hung(node))
+METRIC_READ(dir_missing, node->is_dir_missing)
 
 static void read_memory(const void *source, struct metric_values *values)
 {
@@ -98,6 +100,12 @@ const struct metric monitoring_metrics[] = {
      "Free space on the disk of the data directory.", .read = read_disk_free},
     {"quorate_disk_size_bytes", METRIC_GAUGE, METRIC_BYTES,
      "Size of the disk of the data directory.", .read = read_disk_size},
+    {"quorate_disk_hung", METRIC_GAUGE, METRIC_COUNT,
+     "1 while a write or flush has been waiting for the disk for 10 s or more.",
+     .read = read_disk_hung},
+    {"quorate_data_dir_missing", METRIC_GAUGE, METRIC_COUNT,
+     "1 while the data directory is deleted, replaced or mounted over.",
+     .read = read_dir_missing},
     {"quorate_http_requests_total", METRIC_COUNTER, METRIC_COUNT,
      "HTTP requests answered.", .read = read_http},
     {"quorate_health_findings", METRIC_GAUGE, METRIC_COUNT,

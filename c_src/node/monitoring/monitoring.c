@@ -126,6 +126,7 @@ int monitoring_listen(struct node *node, struct buf *error)
     int rv = metrics_check(monitoring->rows, error);
 
     capacity_start(node);
+    rv = rv == 0 ? disk_watch_start(node, error) : rv;
     rv = rv == 0 ? alerting_start(node, error) : rv;
     rv = rv == 0 ? listen_for_probes(node, error) : rv;
     if (rv != 0 || settings->http_listen.text[0] == '\0') {
@@ -209,6 +210,7 @@ static void close_monitoring(struct node *node)
     alerting_close(node);
     capacity_close(node);
     disk_close(node);
+    disk_watch_close(node);
     heaviest_close(node);
     neighbours_close(node);
 }
@@ -222,6 +224,7 @@ static void tick(struct node *node)
     alert_delivery_tick(node);
     alert_test_tick(node);
     disk_tick(node);
+    disk_watch_tick(node);
     failing_store_tick(node);
     heaviest_tick(node);
 }

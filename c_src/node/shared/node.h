@@ -89,6 +89,8 @@ struct node {
     bool is_leaving; /* shutting down: gives back leases and leadership first */
     bool is_stopping; /* the loop ends */
     bool begins_anew; /* member_run() then opens it again */
+    /* The open files aren't in the data directory, so a restart loses them. */
+    bool is_dir_missing;
     int exit_code;
     enum own_worker own_worker;
     uint64_t own_worker_ms; /* when it was said */

@@ -6,6 +6,7 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/numbers.h"
+#include "store/disk_calls.h"
 #include "store/file.h"
 #include "store/wal/wal_segment.h"
 
@@ -220,9 +221,9 @@ static int publish(struct snapshot_writer *writer)
 
     snapshot_name(writer->meta.index, writer->kind, from);
     snapshot_name(writer->meta.index, SNAPSHOT_WHOLE, to);
-    if (fsync(writer->fd) != 0 ||
+    if (disk_fsync(writer->fd) != 0 ||
         renameat(writer->dir_fd, from, writer->dir_fd, to) != 0 ||
-        fsync(writer->dir_fd) != 0) {
+        disk_fsync(writer->dir_fd) != 0) {
         return wal_segment_status(errno);
     }
     return 0;

@@ -84,6 +84,7 @@ int state_batch_carry_out(struct state_txn *txn, struct state_item **batch,
         }
         txn->is_changed = false;
         txn->may_mend = item->log.may_mend;
+        txn->is_read_only = item->log.is_read_only;
         txn->log_epoch = item->log.epoch;
         txn->may_place = may_place && state_item_may_place(item);
         rv = carry_out(txn, item);

@@ -82,6 +82,8 @@ struct state_db_log {
     /* Large values may be stored in the form that came with cluster version 3:
      * earlier releases refuse a store that has one. */
     bool may_place;
+    /* A request that would change the record is refused with an I/O error. */
+    bool is_read_only;
 };
 
 /* As state_db_submit(), for a message of which only `head` is copied. `value`

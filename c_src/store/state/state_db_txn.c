@@ -4,6 +4,7 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "store/clock.h"
+#include "store/disk_calls.h"
 #include "store/state/state_db_key.h"
 #include "store/state/state_pieces.h"
 #include "store/state/state_places.h"
@@ -54,7 +55,9 @@ int state_txn_write_early(struct state_txn *txn, size_t keep)
     int status;
 
     prepare_file(txn->env);
+    disk_call_begin();
     status = pacing_write(&txn->env->pacing, txn->txn, txn->env->dbi, keep);
+    disk_call_end();
     if (status != 0) {
         state_txn_abort(txn);
     }
@@ -70,7 +73,9 @@ int state_txn_commit(struct state_txn *txn)
     prepare_file(txn->env);
     began_us = clock_now_us();
     pacing_before_end(&txn->env->pacing, txn->txn);
+    disk_call_begin();
     status = mdb_txn_commit(txn->txn);
+    disk_call_end();
     now_us = clock_now_us();
     pacing_end(&txn->env->pacing, status == 0 ? now_us - began_us : 0, now_us);
     txn->txn = NULL;
@@ -329,6 +334,9 @@ int state_txn_request(struct state_txn *txn,
     if (is_to_repair(txn, &record, request, &decision)) {
         decision.is_changed = true;
         decision.takes_value = true;
+    }
+    if (decision.is_changed && txn->is_read_only) {
+        return answer_refusal(request, STATE_STATUS_IO, answer);
     }
     next = record;
     next.replica = decision.next;

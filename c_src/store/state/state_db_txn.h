@@ -25,6 +25,7 @@ struct state_txn {
     bool is_frozen;     /* `refusal` applies to every change */
     bool may_mend;      /* a write may replace a damaged record */
     uint64_t log_epoch; /* see struct state_db_log */
+    bool is_read_only;  /* the same */
     bool is_changed;    /* has changes to commit */
     bool wants_room;    /* the last request had a value to store */
     bool is_damaged;    /* ... and found a damaged record */

@@ -158,6 +158,7 @@ static int replay_entry(struct state_txn *txn, const struct entry *entry)
     buf_init(&answer, STATE_MESSAGE_SIZE_MAX);
     /* It was allowed, since the entry is in the log. */
     txn->may_mend = true;
+    txn->is_read_only = false;
     txn->log_epoch = UINT64_MAX;
     txn->given_place = entry->type == ENTRY_PLACED ? entry->number : 0;
     rv = state_txn_request(txn, &request, &answer);

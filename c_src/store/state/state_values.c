@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "state/message.h"
+#include "store/disk_calls.h"
 #include "store/file.h"
 #include "store/state/state_values_mutation.h"
 #include "store/state/state_wal.h"
@@ -181,8 +182,8 @@ static int error_of(int number)
  * and NFS before 4.2, it writes zeros. */
 static int allocate(int fd, struct state_extent extent)
 {
-    if (fallocate(fd, 0, (off_t)place_of(extent.first),
-                  (off_t)extent.count * STATE_VALUES_PAGE) == 0) {
+    if (disk_fallocate(fd, 0, (off_t)place_of(extent.first),
+                       (off_t)extent.count * STATE_VALUES_PAGE) == 0) {
         return 0;
     }
     if (errno != EOPNOTSUPP && errno != ENOSYS && errno != EINVAL) {
@@ -191,7 +192,7 @@ static int allocate(int fd, struct state_extent extent)
     for (size_t page = extent.first; page < extent.first + extent.count;
          page++) {
         ssize_t written =
-            pwrite(fd, padding, sizeof(padding), (off_t)place_of(page));
+            disk_pwrite(fd, padding, sizeof(padding), (off_t)place_of(page));
 
         if (written != (ssize_t)sizeof(padding)) {
             return written < 0 ? error_of(errno) : ERR_NO_SPACE;
@@ -230,7 +231,7 @@ static int write_pages(int fd, struct bytes value, size_t pages, uint64_t place)
     memcpy(&parts[0].iov_base, &value.data, sizeof(value.data));
     parts[1].iov_base = (void *)(uintptr_t)padding;
     do {
-        written = pwritev(fd, parts, 2, (off_t)place);
+        written = disk_pwritev(fd, parts, 2, (off_t)place);
     } while (written < 0 && errno == EINTR);
     if (written < 0) {
         return error_of(errno);
@@ -300,9 +301,10 @@ void state_values_mark(struct state_values *values, uint64_t place, size_t size)
 
 static bool punch_reserve(const struct state_values *values)
 {
-    return fallocate(values->fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE,
-                     (off_t)place_of(values->reserve.first),
-                     (off_t)values->reserve.count * STATE_VALUES_PAGE) == 0;
+    return disk_fallocate(
+               values->fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE,
+               (off_t)place_of(values->reserve.first),
+               (off_t)values->reserve.count * STATE_VALUES_PAGE) == 0;
 }
 
 bool state_values_yield(struct state_values *values)

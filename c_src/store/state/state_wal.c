@@ -5,6 +5,7 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "store/disk_calls.h"
 #include "store/file.h"
 #include "store/state/state_values_mutation.h"
 
@@ -65,7 +66,7 @@ static int fill(int fd, uint64_t from)
         from += size;
     }
     mem_free(zeros);
-    return rv == 0 && fsync(fd) != 0 ? error_of_errno() : rv;
+    return rv == 0 && disk_fsync(fd) != 0 ? error_of_errno() : rv;
 }
 
 /* Records are only read after a failure, so the page cache would be a detour.
@@ -305,7 +306,7 @@ bool state_wal_has_room(const struct state_wal *journal, size_t size)
 
 int state_wal_flush(struct state_wal *journal)
 {
-    return fdatasync(journal->fd) == 0 ? 0 : ERR_IO;
+    return disk_fdatasync(journal->fd) == 0 ? 0 : ERR_IO;
 }
 
 /* Writes the record in whole pages. They still need a flush. */

@@ -4,6 +4,7 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "store/disk_calls.h"
 #include "store/wal/wal_mutation.h"
 
 #include <errno.h>
@@ -101,8 +102,8 @@ static int write_blocks(const struct wal_direct *direct, size_t size,
     int vain = 0;
 
     while (done < size && vain < VAIN_WRITES_MAX) {
-        ssize_t written = pwrite(direct->fd, direct->blocks + done, size - done,
-                                 (off_t)(offset + done));
+        ssize_t written = disk_pwrite(direct->fd, direct->blocks + done,
+                                      size - done, (off_t)(offset + done));
 
         if (written < 0 && errno == EINTR) {
             continue;

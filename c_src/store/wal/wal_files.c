@@ -4,6 +4,7 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "store/disk_calls.h"
 #include "store/wal/wal_segment.h"
 
 #include <errno.h>
@@ -70,7 +71,7 @@ int wal_files_cut(struct wal_files *files, int dir_fd, uint64_t index)
     /* Flushes after each one: two names that disappear in the wrong order would
      * leave a gap. */
     if ((unlinkat(dir_fd, name, 0) != 0 && errno != ENOENT) ||
-        fsync(dir_fd) != 0) {
+        disk_fsync(dir_fd) != 0) {
         return ERR_IO;
     }
     return 0;

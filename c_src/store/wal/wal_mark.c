@@ -2,6 +2,7 @@
 #include "store/wal/wal_mark.h"
 
 #include "base/err.h"
+#include "store/disk_calls.h"
 #include "store/wal/wal_segment.h"
 
 #include <errno.h>
@@ -30,12 +31,12 @@ static int write_mark(int fd, const char *text)
     ssize_t written;
 
     do {
-        written = pwrite(fd, text, MARK_SIZE, 0);
+        written = disk_pwrite(fd, text, MARK_SIZE, 0);
     } while (written < 0 && errno == EINTR);
     if (written != MARK_SIZE) {
         return wal_segment_status(written < 0 ? errno : EIO);
     }
-    return fsync(fd) == 0 ? 0 : ERR_IO;
+    return disk_fsync(fd) == 0 ? 0 : ERR_IO;
 }
 
 int wal_mark_put(int dir_fd, uint64_t newest)
@@ -58,10 +59,10 @@ int wal_mark_put(int dir_fd, uint64_t newest)
     /* A full btrfs refuses even to overwrite a small file. */
     if (rv == ERR_NO_SPACE && wal_mark_get(dir_fd, &marked) == 0 &&
         marked == newest) {
-        rv = fsync(fd) == 0 ? 0 : rv;
+        rv = disk_fsync(fd) == 0 ? 0 : rv;
     }
     (void)close(fd); /* it was flushed */
-    if (rv == 0 && is_new && fsync(dir_fd) != 0) {
+    if (rv == 0 && is_new && disk_fsync(dir_fd) != 0) {
         rv = ERR_IO;
     }
     return rv;

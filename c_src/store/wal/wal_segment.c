@@ -5,6 +5,7 @@
 #include "base/crc32c.h"
 #include "base/ensure.h"
 #include "base/err.h"
+#include "store/disk_calls.h"
 #include "store/file.h"
 #include "store/wal/wal_mutation.h"
 
@@ -13,6 +14,8 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/mman.h>
+#include <sys/stat.h>
 #include <sys/uio.h>
 #include <unistd.h>
 
@@ -114,16 +117,11 @@ void wal_segment_discard(struct wal_segment *segment, int dir_fd)
     wal_segment_close(segment);
 }
 
-int wal_segment_create(struct wal_segment *segment, int dir_fd, uint64_t number,
-                       size_t size)
+static int take_file(struct wal_segment *segment, int fd, uint64_t number,
+                     size_t size)
 {
-    char name[WAL_SEGMENT_NAME_SIZE];
-    int fd;
-
     ensure(segment->fd < 0);
     ensure(number > 0);
-    wal_segment_name(number, name);
-    fd = openat(dir_fd, name, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
     if (fd < 0) {
         return wal_segment_status(errno);
     }
@@ -132,6 +130,31 @@ int wal_segment_create(struct wal_segment *segment, int dir_fd, uint64_t number,
                                     .size = size,
                                     .offset = WAL_SEGMENT_HEADER_SIZE};
     return 0;
+}
+
+int wal_segment_create(struct wal_segment *segment, int dir_fd, uint64_t number,
+                       size_t size)
+{
+    char name[WAL_SEGMENT_NAME_SIZE];
+    int fd;
+
+    wal_segment_name(number, name);
+    fd = openat(dir_fd, name, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
+    return take_file(segment, fd, number, size);
+}
+
+int wal_segment_create_unlinked(struct wal_segment *segment, uint64_t number,
+                                size_t size)
+{
+    return take_file(segment, memfd_create("wal", MFD_CLOEXEC), number, size);
+}
+
+bool wal_segment_is_unlinked(const struct wal_segment *segment)
+{
+    struct stat status;
+
+    return segment->fd >= 0 && fstat(segment->fd, &status) == 0 &&
+           status.st_nlink == 0;
 }
 
 bool wal_segment_is_prepared(const struct wal_segment *segment)
@@ -155,7 +178,8 @@ static int write_zeros(struct wal_segment *segment)
         count++;
     }
     do {
-        written = pwritev(segment->fd, parts, count, (off_t)segment->prepared);
+        written =
+            disk_pwritev(segment->fd, parts, count, (off_t)segment->prepared);
     } while (written < 0 && errno == EINTR);
     if (written <= 0) {
         return wal_segment_status(written < 0 ? errno : EIO);
@@ -176,7 +200,7 @@ int wal_segment_prepare(struct wal_segment *segment, int dir_fd)
     ensure(segment->prepared < segment->size);
     /* Keeps the file contiguous. Not every file system can. */
     if (segment->prepared == 0 &&
-        fallocate(segment->fd, 0, 0, (off_t)segment->size) != 0 &&
+        disk_fallocate(segment->fd, 0, 0, (off_t)segment->size) != 0 &&
         wal_segment_status(errno) == ERR_NO_SPACE) {
         return ERR_NO_SPACE;
     }
@@ -184,8 +208,8 @@ int wal_segment_prepare(struct wal_segment *segment, int dir_fd)
     if (rv != 0 || segment->prepared < segment->size) {
         return rv;
     }
-    if (fsync(segment->fd) != 0 ||
-        (!WAL_IS_MUTATED(NAME_UNFLUSHED) && fsync(dir_fd) != 0)) {
+    if (disk_fsync(segment->fd) != 0 ||
+        (!WAL_IS_MUTATED(NAME_UNFLUSHED) && disk_fsync(dir_fd) != 0)) {
         rv = wal_segment_status(errno);
     }
     return rv;
@@ -280,5 +304,5 @@ int wal_segment_read(int fd, uint8_t *data, size_t size, size_t offset)
 
 int wal_segment_flush(const struct wal_segment *segment)
 {
-    return fdatasync(segment->fd) == 0 ? 0 : wal_segment_status(errno);
+    return disk_fdatasync(segment->fd) == 0 ? 0 : wal_segment_status(errno);
 }

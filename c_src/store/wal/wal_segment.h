@@ -75,6 +75,13 @@ void wal_segment_discard(struct wal_segment *segment, int dir_fd);
 int wal_segment_create(struct wal_segment *segment, int dir_fd, uint64_t number,
                        size_t size) MUST_USE;
 
+/* The same in memory, for a log whose directory was deleted. */
+int wal_segment_create_unlinked(struct wal_segment *segment, uint64_t number,
+                                size_t size) MUST_USE;
+
+/* Returns whether the open file has no name any more. */
+bool wal_segment_is_unlinked(const struct wal_segment *segment);
+
 /* Fills the next part with zeros, and flushes file and directory after the last
  * one. After an error the file can only be discarded. */
 int wal_segment_prepare(struct wal_segment *segment, int dir_fd) MUST_USE;

@@ -9,6 +9,7 @@
 #include "store/wal/wal_mark.h"
 #include "store/wal/wal_mutation.h"
 
+#include <errno.h>
 #include <unistd.h>
 
 /* Returns how much of the next file should be prepared: nothing until the
@@ -32,6 +33,26 @@ static bool is_preparation_due(const struct wal_writer *writer)
             writer->next.prepared < preparation_due(writer));
 }
 
+/* Returns whether a file has just failed to open because the directory was
+ * deleted. No start can read this log again, so it goes on in memory: an exit
+ * would lose the states, which can still be backed up from their open files. */
+static bool is_directory_deleted(const struct wal_writer *writer, int rv)
+{
+    return rv == ERR_IO && errno == ENOENT &&
+           wal_segment_is_unlinked(&writer->segment);
+}
+
+static int create_next(struct wal_writer *writer)
+{
+    uint64_t number = writer->segment.number + 1;
+    size_t size = writer->config->segment_size;
+    int rv = wal_segment_create(&writer->next, writer->dir_fd, number, size);
+
+    return is_directory_deleted(writer, rv)
+               ? wal_segment_create_unlinked(&writer->next, number, size)
+               : rv;
+}
+
 /* Prepares a part of the next file. After a failure its contents are unknown,
  * so it is removed, which also frees its room. */
 static int prepare_next(struct wal_writer *writer)
@@ -39,9 +60,7 @@ static int prepare_next(struct wal_writer *writer)
     int rv = 0;
 
     if (writer->next.fd < 0) {
-        rv = wal_segment_create(&writer->next, writer->dir_fd,
-                                writer->segment.number + 1,
-                                writer->config->segment_size);
+        rv = create_next(writer);
     }
     if (rv == 0) {
         rv = wal_segment_prepare(&writer->next, writer->dir_fd);
@@ -63,6 +82,7 @@ static int begin_next(struct wal_writer *writer)
     rv = wal_segment_begin(&writer->next, &writer->position);
     if (rv == 0) {
         rv = wal_mark_put(writer->dir_fd, writer->next.number);
+        rv = is_directory_deleted(writer, rv) ? 0 : rv;
     }
     if (rv == 0) {
         return 0;

@@ -83,6 +83,10 @@ static int submit(struct node *node, uint64_t from,
     if (!may_answer(node, request)) {
         return ERR_BUSY;
     }
+    if (node->is_dir_missing &&
+        entries_traits[request->kind].handler == ENTRIES_BY_WRITER) {
+        return ERR_IO;
+    }
     return entries_kind_is_for_states(request->kind)
                ? state_db_list(node->states->db, from, bytes)
                : entry_db_submit(node->states->holder.db, from, bytes);

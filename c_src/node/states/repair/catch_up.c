@@ -439,6 +439,10 @@ void catch_up_tick(struct node *node)
     if (node->machine.version < COMMAND_VERSION_3 || node->states->db == NULL) {
         return;
     }
+    if (up->had_failed_disk && !member_disk_has_failed(node->self)) {
+        catch_up_again(node);
+    }
+    up->had_failed_disk = member_disk_has_failed(node->self);
     /* A failing store has refused writes. A leaver abandons its pass, which
      * would slow its handover. */
     up->is_due |= node->states->db_trouble != 0 || node->is_leaving;

@@ -8,7 +8,7 @@
  *   unreachable  if it needs a move, but most replicas are not connected
  *   moving       if the log has begun its move; else
  *   complete     if all its replicas are up to date, on members that stay
- *   waiting      otherwise: for a move, or for a replica to catch up */
+ *   waiting      otherwise: for a move, a disk, or a replica to catch up */
 #include "base/ensure.h"
 #include "etf/build.h"
 #include "node/states/evicted/evicted.h"
@@ -36,6 +36,18 @@ static uint32_t take_lagging(const struct node *node,
         }
     }
     return most;
+}
+
+static bool has_failed_disk(const struct node *node,
+                            const struct replica_group *set)
+{
+    for (uint32_t i = 0; i < set->count; i++) {
+        if (member_disk_has_failed(
+                members_by_id(&node->members, set->members[i]))) {
+            return true;
+        }
+    }
+    return false;
 }
 
 /* Counts the states that `member` stores; 0: all states. */
@@ -70,11 +82,12 @@ struct replica_sets_report replica_sets_report(const struct node *node,
         report.moving += has_majority ? set->moving : 0;
         report.unreachable += has_majority ? 0 : set->moving;
         /* An operator who waits for this number is about to stop another
-         * member, so a replica on a leaver doesn't count. */
+         * member, so a replica on a leaver or a failed disk doesn't count. */
         if (replica_sets_are_complete_among(set->members, set->count,
                                             set->wanted, members, count) &&
             replica_sets_count_staying(node, set->members, set->count) ==
-                set->count) {
+                set->count &&
+            !has_failed_disk(node, set)) {
             ensure(lagging <= still);
             report.complete += still - lagging;
             report.waiting += lagging;

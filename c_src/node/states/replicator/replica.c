@@ -110,6 +110,7 @@ int replica_submit(struct node *node, uint64_t from, struct bytes head,
                    struct bytes value, struct blob *blob)
 {
     struct state_db_log log = {.epoch = last_epoch(node),
+                               .is_read_only = node->is_dir_missing,
                                .may_place =
                                    node->machine.version >= COMMAND_VERSION_3};
     struct state_message request;

@@ -94,9 +94,10 @@ struct catch_up {
     uint32_t check_count;
     uint32_t asking;
     uint32_t repairing;
-    uint32_t window; /* repairs at a time */
-    size_t big_size; /* of recent repairs */
-    bool is_due;     /* writes may have been missed since the pass began */
+    uint32_t window;      /* repairs at a time */
+    size_t big_size;      /* of recent repairs */
+    bool is_due;          /* writes may have been missed since the pass began */
+    bool had_failed_disk; /* at the last tick */
     bool is_passing;
     bool is_routine;     /* no state counts as missing during this pass */
     bool has_stale;      /* one was found, and not all are current yet */

@@ -388,6 +388,8 @@ void transfer_turn(struct node *node)
         fail(transfer, ERR_CLOSED);
     } else if (node->now_ms > transfer->progress_ms + patience_ms(transfer)) {
         fail(transfer, ERR_TIMEOUT);
+    } else if (node->is_dir_missing) {
+        fail(transfer, ERR_IO); /* the copy wouldn't survive a restart */
     }
     if (is_fatal(transfer->rv) ||
         (transfer->phase == TRANSFER_DRAIN && transfer->count == 0)) {
