@@ -263,7 +263,8 @@ version() -> read(quorate, version, []).
 %% handshakes_failed, closed, silent, replaced, cut_for_input, cut_for_unread, cut_for_memory},
 %% snapshot => #{index, bytes, time, taken, failed, installed}, member_versions => #{Node => Version
 %% or undefined}}'. While voters keep failing to write, `failing_voters' lists them, and
-%% `failure_tolerance' doesn't count them.
+%% `failure_tolerance' doesn't count them. If disks of voters hang, fail or have lost their data
+%% directory, `failed_disks' is their number.
 -spec status() -> map() | {error, reason()}.
 status() -> read(quorate, status, []).
 

@@ -168,6 +168,8 @@ try lmdb_aborts c_src/store/state/state_db_env.c \
 try no_record_is_no_state c_src/node/workers/seals.c \
     's/!done->has_value && sandbox->has_state/false/' \
     old_files_SUITE old_states_are_lost
+try missing_copy_counts c_src/node/states/replicator/replica.c 's/node->is_dir_missing/false/' \
+    failed_disk_SUITE follower
 try progress_ignored c_src/node/membership/progress.c 's/ && start < known->stored/ \&\& start == UINT64_MAX/' \
     old_files_SUITE one_old_volume_without_eviction
 try only_notices_count erl/server/subscriptions/quorate_server_refresh.erl \

@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% One member's disk hangs, vanishes, returns, turns read-only, and is finally deleted. The disk is
-%% ext4 on a loop device, which takes root. The cases mostly wait, so they run at the same time.
+%% ext4 on a loop device, which takes root. These cases mostly wait, so they run in parallel.
 -module(failed_disk_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
@@ -19,9 +19,9 @@
 
 suite() -> [{timetrap, {seconds, 240}}].
 
-all() -> [{group, roles}].
+all() -> [embedded_member, {group, roles}].
 
-groups() -> [{roles, [parallel], [leader, follower, single_node, embedded_member]}].
+groups() -> [{roles, [parallel], [leader, follower, single_node]}].
 
 init_per_testcase(Case, Config) ->
     [{context, quorate_ct:start(Case)}, {receiver, ct_alert_receiver:start()} | Config].
