@@ -221,7 +221,7 @@ try tree_part_ignores_mail erl/tree/save/quorate_tree_incremental.erl 's/{_, 0},
 try tree_part_ignores_reductions erl/tree/save/quorate_tree_incremental.erl 's/{_, Before}\], At/_], At/' \
     tree_costs_SUITE a_part_equals_the_whole
 try tree_rollback_terminates erl/tree/wrapper/quorate_tree_root.erl \
-    's/^    ok = kill(Wrapper),/ok = proc_lib:stop(pid(Wrapper), shutdown, infinity), &/' \
+    's/^    ok = kill(pid(Wrapper),/ok = proc_lib:stop(pid(Wrapper), shutdown, infinity), &/' \
     tree_rules_SUITE a_rollback_skips_terminate
 try tree_thawed_before_its_stop erl/tree/wrapper/quorate_tree_root.erl \
     's/^ *Held$/ok = quorate_freeze:thaw(Held), quorate_freeze:new()/' \
@@ -229,14 +229,22 @@ try tree_thawed_before_its_stop erl/tree/wrapper/quorate_tree_root.erl \
 try tree_limit_drops_acknowledged erl/tree/value/quorate_tree_value.erl \
     's/\[Acknowledged | \(limit(Rest, Count, Bytes)\)\]/\1/' \
     tree_rules_SUITE the_limit_spares_acknowledged_states
-# name, module, what sed changes
+# name, module, what sed changes, case
 try_program() {
     try "$1" "$(cd "$top" && echo erl/tree/*/"quorate_tree_$2.erl")" "$3" \
-        tree_programs_SUITE moves_change_nothing
+        tree_programs_SUITE "${4:-moves_change_nothing}"
 }
 try_program tree_mail_is_dropped waits_read 's/ Message} || Message <- Mail\]/ Message} || Message <- []]/'
 try_program tree_references_are_stale restore 's/maps:merge(New, Refs)/maps:merge(Refs, New)/'
 try_program tree_timers_of_init_stay waits_restore 's/replaced(New, Awaited, History)/replaced(New, [], History)/'
 try_program tree_monitors_end waits_restore 's/erlang:monitor(process, To, \[{tag, Tag}\])/make_ref()/'
 try_program tree_timers_out_of_order waits_read 's/{How, Due + Offset, Ref, Message}/{How, -Due, Ref, Message}/'
+try_program durable_init_comes_back durable_restore 's/<- Ended\],$/<- Ended, Key =:= none],/' durable_moves
+try_program durable_keys_are_lost durable_restore 's/{Present, Values}, Until/{Present, Present}, Until/' durable_moves
+try_program durable_intervals_end durable_read 's/-> quorate_tree_init_waits:is_self(To)/-> To =:= none/' durable_moves
+try_program durable_work_sends_no_down interrupted 's/{Ref, Tag} <- Monitors/&, Tag =:= none/' durable_kills
+try_program durable_work_sends_no_exit interrupted 's/IsLinked andalso TrapsExits/IsLinked andalso not TrapsExits/' durable_kills
+try_program durable_calls_do_not_write changes 's/false -> Wrapper#wrapper{is_acknowledged = false}/false -> Wrapper/' durable_kills
+try durable_restart_spares_replies "$control" 's/join(Call, Call#call.began,/join(Call, none,/' \
+    quorate_tree_control_SUITE random_events
 conclude

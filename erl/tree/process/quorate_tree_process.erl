@@ -130,11 +130,11 @@ list(Since, State) ->
 -spec read(Rule :: term(), Mode | {durable, Mode} | state, State :: term()) -> reading()
               when Mode :: frozen | resting.
 read(Rule, {durable, Mode}, State) ->
-    Reading = read(Rule, Mode, true, State),
+    #{body := {Bytes, Handles, Words}} = Reading = read(Rule, Mode, true, State),
     #own{wrapper = Wrapper, first = #{stamps := Stamps}} = get(?KEY),
     ok = quorate_tree_activity:was_read(Reading, Wrapper, Stamps),
     ok = quorate_tree_crashes:was_read(),
-    Reading#{format => 3};
+    Reading#{format => 3, body := {Bytes, quorate_tree_members:without(Handles), Words}};
 read(Rule, Mode, State) ->
     read(Rule, Mode, false, State).
 
@@ -144,7 +144,8 @@ read(Rule, Mode, IsDurable, State) ->
                         catch _:_ -> {body(carry, State, Own), [{adapter_failed, []}]}
                         end,
     Extras = extras(Mode, Own),
-    {_, Handles, _} = Body = quorate_tree_terms:encode(maps:merge(Parts, Extras)),
+    Body = quorate_tree_terms:encode(maps:merge(Parts, Extras)),
+    Handles = quorate_tree_members:without(element(2, Body)),
     ok = quorate_tree_hook:verify(State),
     Tables = tables(),
     Later = case Rule of
@@ -323,8 +324,9 @@ context(_, Handles, #own{ties = {Links, _}, first = #{made := Made}}) ->
     IsSocket = fun(Ref) when is_reference(Ref) -> quorate_tree_runtime:socket(Ref) =:= open;
                   (Other) -> is_port(Other)
                end,
-    #{links => Links, sockets => [Handle || {Handle, _} <- Handles, IsSocket(Handle),
-                                            not lists:keymember(Handle, 1, Made)]}.
+    #{links => Links, made => [Handle || {Handle, _, _} <- Made],
+      sockets => [Handle || {Handle, _} <- Handles, IsSocket(Handle),
+                            not lists:keymember(Handle, 1, Made)]}.
 
 with_likeness({adapter, _}, {#{state := Value}, State}, #{behaviour := Behaviour}, Reading) ->
     Reading#{is_like_state => quorate_tree_code:is_alike(Behaviour, Value, State)};

@@ -12,6 +12,7 @@
 -export([during/1, follow/1, release/0, is_following/0, take/0, tell/1, crashes/1]).
 -export([observe/1, catch_up/0]).
 -export([start_link/0, init/1, handle_call/3, handle_cast/2, handle_info/2, terminate/2]).
+-export([work_for/1]).
 
 -export_type([generation/0]).
 
@@ -53,6 +54,16 @@ follow(Wrapper) ->
     case start_and_ask({follow, Wrapper}) of
         none -> ok;
         Trace -> quorate_tree_trace:follow(self(), [], Trace)
+    end.
+
+%% @doc What the calling process spawns from now on is work of the wrapper.
+-spec work_for(Wrapper :: pid()) -> ok.
+work_for(Wrapper) ->
+    case persistent_term:get(?MODULE, none) of
+        none -> ok;
+        Trace ->
+            ok = quorate_tree_trace:follow(self(), [], Trace),
+            quorate_tree_trace:mark({works_for, Wrapper})
     end.
 
 -spec release() -> ok.
@@ -151,12 +162,10 @@ handle_info(Event, #state{observers = Observers} = State) when element(1, Event)
     _ = [Observer ! Event || Observer <- maps:keys(Observers)],
     ok = quorate_tree_work_table:event(Event),
     {noreply, event(Event, State)};
-%% `check/3' also reports the work that ends at once.
+%% Its last events may follow its exit, and `check/3' also reports the work that ends at once.
 handle_info({{quorate_tree_work_table, Pid}, _, _, _, _}, #state{observers = Observers} = State) ->
-    _ = case map_size(Observers) of
-            0 -> quorate_tree_work_table:remove(Pid);
-            _ -> erlang:send_after(?ANSWER_MS, self(), {forget_work, Pid})
-        end,
+    Ms = case map_size(Observers) of 0 -> ?USUAL_MS; _ -> ?ANSWER_MS end,
+    _ = erlang:send_after(Ms, self(), {forget_work, Pid}),
     {noreply, State};
 handle_info({forget_work, Pid}, State) ->
     ok = quorate_tree_work_table:remove(Pid),

@@ -15,11 +15,11 @@
 
 -include("../quorate_tree_waits.hrl").
 
-%% The links of `init', and the later sockets that the state has.
--type context() :: #{links := [term()], sockets := [port() | reference()]}.
+%% The links and handles of `init', and the later sockets that the state has.
+-type context() :: #{links := [term()], made := [term()], sockets := [port() | reference()]}.
 %% `awake' says why `sleep_after' has to leave the tree awake.
 -type reading() :: #{work => #{term() => OfInit :: boolean()}, awake => [members | subscriptions],
-                     interrupted => [quorate_tree_interrupted:report()]}.
+                     members => binary(), interrupted => [quorate_tree_interrupted:report()]}.
 
 %% @doc A timer that the start function has set for the process counts as one of its `init'.
 -spec prepare(#known{}) -> #known{}.
@@ -37,11 +37,13 @@ read(Running, Signals, #known{offset = Offset, interrupted = Interrupted} = Know
     OfWork = maps:from_list([Monitor || #{monitors := Own} <- Work, Monitor <- Own]),
     {Carried, Rest} = lists:partition(fun is_carried/1, [Each || {Key, _} = Each <- Running,
                                                                  not is_map_key(Key, OfWork)]),
-    Awake = [{members, lists:any(fun is_member/1, Rest)},
+    Members = quorate_tree_members:reading(),
+    Awake = [{members, Members =/= #{} orelse lists:any(fun is_member/1, Rest)},
              {subscriptions, lists:any(fun is_subscription/1, Carried)}],
     {[item(Each, Offset) || Each <- Carried] ++ [{work, none, none, Each} || Each <- Work], Rest,
      Hints ++ restarted_timers(Rest, Known),
-     #{work => maps:from_list([{Handle, IsOfInit}
+     Members#{
+       work => maps:from_list([{Handle, IsOfInit}
                                || #{handle := Handle, type := Type, is_of_init := IsOfInit} <- Work,
                                   Type =/= request]),
        awake => [Reason || {Reason, true} <- Awake], interrupted => Interrupted}}.

@@ -92,8 +92,13 @@ keep(Known) ->
 
 %% @doc Selects the rules for the next readings.
 -spec set_durable(quorate_tree_durable_read:context() | false) -> ok.
-set_durable(false) -> keep((get(?KEY))#known{durable = false, dead_monitors = []});
-set_durable(Context) -> keep((get(?KEY))#known{durable = Context}).
+set_durable(false) ->
+    case get(?KEY) of
+        #known{durable = false, dead_monitors = []} -> ok;
+        Known -> keep((with_members(Known))#known{durable = false, dead_monitors = []})
+    end;
+set_durable(Context) ->
+    keep((get(?KEY))#known{durable = Context}).
 
 -spec is_durable() -> boolean().
 is_durable() -> (get(?KEY))#known.durable =/= false.
@@ -108,7 +113,9 @@ read(Mode, FirstMonitors) ->
                end,
     case Known#known.durable =:= false andalso process_info(self(), [monitors, links]) of
         false ->
-            read(Mode, FirstMonitors, Timeouts, quorate_tree_durable_read:prepare(Known));
+            Waits = quorate_tree_members:take(Seen, map_get(made, Known#known.durable)),
+            Prepared = quorate_tree_durable_read:prepare(Known#known{waits = Waits}),
+            read(Mode, FirstMonitors, Timeouts, Prepared);
         %% Most servers wait for nothing, and each saved call reads one.
         [{_, []}, {_, Links}] when Mode =/= frozen, Seen =:= #{}, Ended =:= [], Timeouts =:= [] ->
             ok = keep(Known),
@@ -227,7 +234,7 @@ sent() ->
 %% if a sibling called it from `terminate'. Returns the number of messages that came too late.
 -spec drop(SavedMail :: non_neg_integer()) -> non_neg_integer().
 drop(Count) ->
-    #known{waits = Waits} = Known = get(?KEY),
+    #known{waits = Waits} = Known = with_members(get(?KEY)),
     ok = quorate_tree_timeout:cancel(),
     _ = [cancel(Ref, Wait) || {Ref, Wait} <- maps:to_list(Waits), is_own(Wait)],
     _ = [erlang:demonitor(Ref, [flush]) || {Ref, #wait{how = monitor, to = To}}
@@ -306,6 +313,7 @@ add_events(Events, Known) when Events =:= #events{} ->
     Known;
 add_events(#events{waits = New, removed = Removed, ended = Ended} = Events,
            #known{waits = Waits} = Known) ->
+    ok = quorate_tree_members:remove(Removed),
     Gone = maps:intersect(Removed, Waits),
     Cancel = fun(Key, Wait, Acc) -> quorate_tree_events:canceled(Wait, map_get(Key, Removed), Acc)
              end,
@@ -334,6 +342,9 @@ with_offset(#known{offset = Before} = Known) ->
             Known
     end.
 
+with_members(#known{waits = Waits} = Known) ->
+    Known#known{waits = maps:merge(Waits, quorate_tree_members:release())}.
+
 dead_monitors(_, _, #known{durable = false}) ->
     [];
 dead_monitors(Gone, More, #known{dead_monitors = Earlier}) ->
@@ -353,10 +364,11 @@ look_again(Waits, Mode) ->
                _ -> [links, monitors]
            end,
     ok = quorate_tree_mailbox:fetch(),
-    [{_, Links}, {_, Listed} | Mailbox] = process_info(self(), Keys),
+    [{_, Links}, {_, All} | Mailbox] = process_info(self(), Keys),
     Soon = quorate_deadline:in(1),
     case [Each || {_, #wait{due = Due}} = Each <- Waits, Due =< Soon, not is_running(Each)] of
         [] ->
+            Listed = quorate_tree_members:others(All),
             Monitors = [Target || {process, Target} <- Listed],
             Counts = maps:groups_from_list(fun({_, Target}) -> Target end, Listed),
             {Running, _} = lists:foldr(fun if_listed/2, {[], Counts}, Waits),
@@ -386,7 +398,7 @@ without_ended(Running, #known{waits = Seen, history = History} = Known) ->
     Gone = maps:without(maps:keys(Waits), Seen),
     Now = erlang:monotonic_time(nanosecond),
     Known#known{waits = Waits, ended = references(Gone) ++ Known#known.ended,
-                dead_monitors = dead_monitors(Gone, [], Known),
+                dead_monitors = dead_monitors(Gone, quorate_tree_members:ended(), Known),
                 history = maps:fold(fun(_, Wait, Acc) ->
                                             quorate_tree_events:canceled(Wait, Now, Acc)
                                     end, History, Gone)}.

@@ -16,7 +16,7 @@
 -include("../quorate_tree_otp.hrl").
 
 %% `Began' is monotonic, in nanoseconds.
--type row() :: {pid(), Began :: integer(), task | {module(), atom()}}.
+-type row() :: {pid(), Began :: integer(), run | task | {module(), atom()}}.
 
 %% In the collector
 
@@ -46,6 +46,8 @@ event({_, Caller, return_from, {?TASK_SUPERVISOR, _, _}, Result, Now}) ->
         #{pid := Pid} when is_pid(Pid) -> add(Pid, Caller, Now, task);
         _ -> ok
     end;
+event({_, Runner, call, {quorate_tree_trace, mark, 1}, {works_for, Wrapper}, Now}) ->
+    add(Runner, Wrapper, Now, run);
 event(_) ->
     ok.
 

@@ -30,7 +30,8 @@ info(Tree, Rollbacks, Host) ->
       interrupted => interrupted(Procs, Tree),
       awake => [#{path => Path, module => Module, reason => Reason}
                 || {Path, #proc{module = Module} = Proc} <- Procs, Reason <- awake(Proc)],
-      timers => waits([timer, timeout], Procs, Host), monitors => waits([monitor], Procs, Host),
+      timers => waits([timer, timeout], Procs, Host),
+      monitors => waits([monitor], Procs, Host) ++ members(Procs),
       changed_at => lists:max([0 | [At || {_, #proc{saved = #{at := At}}} <- Procs]]),
       set_aside => [#{path => Path, module => Module, name => maps:get(name, Entry, undefined),
                       reason => Why, size => erlang:external_size(Entry)}
@@ -114,6 +115,11 @@ waits(Types, Procs, Host) ->
      || {Path, #proc{module = Module, reading = #{waits := #{items := Items}}}} <- Procs,
         {How, Due, _, {Bytes, _, _}} <- Items, Type <- Types,
         Type =:= quorate_tree_value:type(How)].
+
+members(Procs) ->
+    [#{path => Path, module => Module, process => Pid}
+     || {Path, #proc{module = Module, reading = #{waits := #{members := Bytes}}}} <- Procs,
+        {_, Pid} <- quorate_tree_members:list(Bytes)].
 
 message(interval, Bytes) -> term_to_binary(element(2, quorate_etf:decode(Bytes)));
 message(_, Bytes) -> Bytes.

@@ -40,6 +40,7 @@
           tables => [{quorate_tree_process:table_key(), Options :: [term()], Rows :: packed()}],
           words => non_neg_integer(), format => 2 | 3,
           at => integer(), pending => [quorate_tree_waits_stored:item()], history => binary(),
+          members => binary(),
           is_partial => true, is_back => true,  % see quorate_tree_waits_stored
           state_name => integer() | none,       % of a machine whose timeouts are held
           newer => entry(),                     % a later state that could not be carried
@@ -79,6 +80,9 @@ replace(Path, New, {?TAG, Format, #{root := Root, words := Words} = Map}) ->
 
 -spec open(undefined | {ok, term()}) -> {ok, value()} | {error, newer_format | not_a_tree_state}.
 open(undefined) -> {ok, {?TAG, 1, #{root => none, aside => [], resets => []}}};
+open({ok, {?TAG, 3, #{root := Root, aside := _, resets := _} = Map}})
+  when not is_map_key(is_untrusted, Map) ->
+    {ok, {?TAG, 3, Map#{root := quorate_tree_members:expand(Root)}}};
 open({ok, {?TAG, Format, #{root := _, aside := _, resets := _}} = Value})
   when Format =:= 1; Format =:= 2; Format =:= 3 -> {ok, Value};
 open({ok, {?TAG, _, _}}) -> {error, newer_format};

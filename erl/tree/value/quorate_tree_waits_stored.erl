@@ -9,6 +9,7 @@
 %%   pending     the items of quorate_tree_waits_read, with encoded references and packed terms
 %%   history     encoded: that of quorate_tree_init_timers, how the last `timeout' has ended, and
 %%               the references of `init' that have `ended'
+%%   members     encoded: the references and pids of further monitors (quorate_tree_members)
 %%   is_partial  some items were left out
 %%   is_back     it has monitors, comes from a backup or a revert, and hasn't been saved since
 %% '''
@@ -38,14 +39,14 @@ add(Given, Earlier, {_, #proc{reading = #{waits := Waits}}, _} = Context) ->
     #{items := Items, history := History, hints := Hints} = Waits,
     Packed = pack_all(Items, Given, Context),
     Lost = lists:usort([Problem || {error, Problem} <- Packed]),
-    Parts = [{pending, [Item || {ok, Item, _} <- Packed]},
+    Parts = [{pending, [Item || {ok, Item, _} <- Packed]}, {members, maps:get(members, Waits, [])},
              {history, encode(with_ended(Given, Waits, History))}, {is_partial, Lost =/= []}],
     Words = map_get(words, Given) + lists:sum([Each || {ok, _, Each} <- Packed]),
     Entry = maps:merge(Given#{words := Words},
                        maps:from_list([Part || {_, Value} = Part <- Parts, Value =/= [],
                                                Value =/= false])),
     IsSame = fun(Key) -> maps:find(Key, Entry) =:= maps:find(Key, Earlier) end,
-    case is_map_key(at, Earlier) andalso lists:all(IsSame, [body, tables, pending]) of
+    case is_map_key(at, Earlier) andalso lists:all(IsSame, [body, tables, pending, members]) of
         true -> {Entry#{at => map_get(at, Earlier)}, Lost ++ Hints};
         false -> {Entry#{at => os:system_time(millisecond)}, Lost ++ Hints}
     end;

@@ -211,7 +211,7 @@ with_timeouts(First, _, _) ->
     First.
 
 to_restore(none, Proc) -> Proc;
-to_restore(Entry, Proc) -> Proc#proc{saved = {restore, Entry}}.
+to_restore(Entry, Proc) -> Proc#proc{saved = {restore, quorate_tree_members:expand(Entry)}}.
 
 %% Internals: children
 

@@ -102,8 +102,8 @@ are_restored(IsUpdated, Tree) ->
 
 begin_call(#call{request = {root, Request}} = Call, Began, #wrapper{tree = Tree}) ->
     send(address(Tree#tree.root), Request, Call, Began);
-begin_call(#call{request = {run, Work}}, Began, _) ->
-    {Pid, Ref} = quorate_tree_runner:start(Work),
+begin_call(#call{request = {run, Work}}, Began, #wrapper{options = Options}) ->
+    {Pid, Ref} = quorate_tree_runner:start(Work, quorate_tree_spec:is_durable(Options)),
     {ok, Ref, Pid, Began};
 begin_call(#call{request = {call, Child, Request}} = Call, Began, #wrapper{index = Index}) ->
     case find(Child, Index) of

@@ -144,7 +144,7 @@ saved(Problems, false, _) -> {job, {saved, Problems, unknown}}.
 is_too_large(#proc{problems = Problems}) -> lists:keymember(state_too_large, 1, Problems).
 
 keep(Value, Wrapper) ->
-    quorate_tree_changes:keep(quorate_tree_running:with_replies(Value, Wrapper), Wrapper).
+    quorate_tree_changes:keep(quorate_tree_running:add_to(Value, Wrapper), Wrapper).
 
 spawn_for(Fun, Options) ->
     {_, _} =

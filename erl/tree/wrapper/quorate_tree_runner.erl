@@ -8,17 +8,20 @@
 %% and then the server's hook sees the `noproc'. The next snapshot shows a state with its pid.
 -module(quorate_tree_runner).
 
--export([start/1, used/3, search/2]).
+-export([start/2, used/3, search/2]).
 
 -include("../quorate_tree.hrl").
 
 -define(RECENT_MAX, 100).
 
 %% @doc The wrapper gets `{?TAG, {ran, Ref, Result}}', or the `DOWN' of that reference.
--spec start({module(), atom(), [term()]}) -> {pid(), reference()}.
-start({Module, Function, Args} = Work) ->
+-spec start({module(), atom(), [term()]}, IsDurable :: boolean()) -> {pid(), reference()}.
+start({Module, Function, Args} = Work, IsDurable) ->
     Wrapper = self(),
-    {Pid, Ref} = spawn_monitor(fun() -> receive Own -> run(Work, Own, Wrapper) end end),
+    {Pid, Ref} = spawn_monitor(fun() ->
+        _ = IsDurable andalso quorate_tree_collector:work_for(Wrapper),
+        receive Own -> run(Work, Own, Wrapper) end
+    end),
     Pid ! Ref,
     Runner = {Pid, {Module, Function, length(Args)}},
     _ = case get(?MODULE) of
@@ -70,6 +73,7 @@ run({Module, Function, Args}, Ref, Wrapper) ->
     _ = [Wrapper ! {?TAG, {used, self(), How}}
          || {How, Pids} <- [{monitored, Watchers -- [Wrapper]}, {linked, Links}],
             lists:any(fun is_users_server/1, Pids)],
+    _ = quorate_tree_collector:is_following() andalso quorate_tree_collector:take(),
     Wrapper ! {?TAG, {ran, Ref, Result}}.
 
 %% Not a task of the function, nor a process of Quorate that it has used.

@@ -4,7 +4,7 @@
 %% without asking any process of the tree.
 -module(quorate_tree_running).
 
--export([list/1, awake/1, watch/3, ended/2, with_replies/2]).
+-export([list/1, awake/1, watch/3, ended/2, add_to/2]).
 
 -include("../quorate_tree.hrl").
 -include("quorate_tree_wrapper.hrl").
@@ -37,22 +37,33 @@ ended(Ref, #wrapper{work = Work} = Wrapper) ->
     ok = quorate_tree_hook:touch(Stamps),
     quorate_tree_changes:note(Wrapper#wrapper{work = Rest}).
 
-%% @doc Adds the replies that are owed to a snapshot.
--spec with_replies(quorate_tree_value:value(), #wrapper{}) -> quorate_tree_value:value().
-with_replies({?TAG, Format, Map} = Value, #wrapper{tree = Tree} = Wrapper) ->
-    case deferred(Wrapper) of
-        [] ->
-            Value;
-        Calls ->
-            ByPid = maps:groups_from_list(fun({_, #call{process = Pid}}) -> Pid end, Calls),
-            Owed = [#{path => Path, module => Module, type => reply, name => <<>>,
-                      count => length(Own), told => signal}
-                    || {Path, #proc{pid = Pid, module = Module}} <- quorate_tree_walk:list(Tree),
-                       #{Pid := Own} <- [ByPid]],
-            {?TAG, Format, Map#{work => Owed ++ maps:get(work, Map, [])}}
-    end.
+%% @doc Adds the work that no server knows to a snapshot.
+-spec add_to(quorate_tree_value:value(), #wrapper{}) -> quorate_tree_value:value().
+add_to({?TAG, Format, #{work := Tasks} = Map}, #wrapper{tree = Tree} = Wrapper) ->
+    OfRuns = [(quorate_tree_work:describe(Pid, Function))#{path => [], module => Module,
+                                                           count => 1, told => nobody}
+              || {Module, Pid, Function} <- of_runs(Tree)],
+    {?TAG, Format, Map#{work := replies(deferred(Wrapper), Tree) ++ OfRuns ++ Tasks}};
+add_to(Value, _) ->
+    Value.
 
 %% Internals
+
+replies([], _) ->
+    [];
+replies(Calls, Tree) ->
+    ByPid = maps:groups_from_list(fun({_, #call{process = Pid}}) -> Pid end, Calls),
+    [#{path => Path, module => Module, type => reply, name => <<>>, count => length(Own),
+       told => signal}
+     || {Path, #proc{pid = Pid, module = Module}} <- quorate_tree_walk:list(Tree),
+        #{Pid := Own} <- [ByPid]].
+
+%% The wrapper also owns what the start function has spawned.
+of_runs(#tree{root = #proc{module = Module, first = #{hooked := Since}}}) ->
+    [{Module, Pid, Function} || {Pid, Began, Function} <- quorate_tree_work_table:running(self()),
+                                Function =/= run, Began > Since];
+of_runs(_) ->
+    [].
 
 by_owner(#wrapper{tree = Tree, options = Options, work = Work} = Wrapper) ->
     IsDurable = quorate_tree_spec:is_durable(Options),
@@ -62,7 +73,8 @@ by_owner(#wrapper{tree = Tree, options = Options, work = Work} = Wrapper) ->
     Known = maps:groups_from_list(fun({Owner, _}) -> Owner end, fun({_, Each}) -> Each end, Seen),
     [{Path, Module, Handle}
      || {Path, #proc{module = Module} = Proc} <- quorate_tree_walk:list(Tree),
-        Handle <- of_process(Proc, IsDurable, Known)].
+        Handle <- of_process(Proc, IsDurable, Known)]
+        ++ [{[], Module, Pid} || {Module, Pid, _} <- of_runs(Tree)].
 
 of_process(#proc{kind = task, pid = Pid, origin = Origin, rule = Rule}, _, _)
   when Origin =/= init, Rule =/= fresh ->

@@ -17,7 +17,24 @@ cases() ->
     [a_checkpoint_repeats_no_write, a_large_tree_gets_patches, waking_many_rooms,
      a_room_may_start_a_child_in_another, idle_children_cost_little, idle_siblings_are_left_alone,
      a_cast_reaches_an_idle_child, a_part_equals_the_whole, a_child_finishes_among_many,
-     shared_terms_are_refused_unencoded].
+     shared_terms_are_refused_unencoded, members_cost_little].
+
+%% What is left is the encoding of the state, which has their pids and references.
+members_cost_little(Config) -> on_node(Config, fun() ->
+    [Few, Many] =
+        [begin
+             ct_trees:create([named(a, {0, #{}})], #{tree => #{durable => true}}),
+             Pids = [ct_waits:member() || _ <- lists:seq(1, Count)],
+             Join = fun(_) -> {0, maps:from_list([{P, monitor(process, P)} || P <- Pids])} end,
+             {ok, ok} = saved(a, Join),
+             Move = fun() -> {ok, ok} = saved(a, fun({N, Members}) -> {N + 1, Members} end) end,
+             Used = lists:min([used(Move) || _ <- lists:seq(1, 10)]),
+             ct_trees:remove(),
+             lists:foreach(fun ct_trees:kill/1, Pids),
+             Used
+         end || Count <- [4, 1004]],
+    ?assert(Many - Few < 120 * 1000, {Few, Many})
+end).
 
 idle_children_cost_little(Config) -> on_node(Config, fun() ->
     [begin

@@ -19,7 +19,7 @@ cases() ->
      deferred_replies, a_task_calls_its_tree, a_task_crashes, tasks_are_interrupted,
      a_result_in_the_mail, an_owner_exits_on_the_signal, data_is_no_work, keys_and_values,
      a_new_release, timeouts_of_init, a_stop_on_a_timer, what_keeps_it_awake, after_start,
-     after_start_of_a_new_child, check_sees_work, an_unlinked_task].
+     after_start_of_a_new_child, many_members, check_sees_work, an_unlinked_task].
 
 on_node(Config, Fun) ->
     ok = ct_elixir:load(Config),
@@ -177,8 +177,10 @@ tasks_are_interrupted(Config) ->
          end || Supervisor <- [tasks, own], Fail <- [fun ct_trees:lose/0, Restart]],
         create([ct_waiter:child(a)]),
         ok = call(a, [{apply, 'Elixir.Task', start, [?MODULE, forever, []]}]),
+        {ok, _} = quorate_tree:run(tree, {erlang, spawn, [?MODULE, forever, []]}),
         lose(),
-        ?assertEqual({[{task, nobody}], [interrupted]}, {interrupted(), reasons(info(hints))}),
+        ?assertEqual({[{process, nobody}, {task, nobody}], [interrupted]},
+                     {interrupted(), reasons(info(hints))}),
         ?awaitMatch([_], [Each || #{name := tree_parts_left_out} = Each
                                        <- map_get(notes, quorate:perform_health_check())])
     end).
@@ -245,6 +247,29 @@ keys_and_values(Config) ->
         ok = 'Elixir.Registry':unregister(names, later),
         cycle(),
         ?assertEqual({[], [5]}, {info(hints), Values(names, later)})
+    end).
+
+many_members(Config) ->
+    on_node(Config, fun() ->
+        create([ct_waiter:child(a)]),
+        [First, Second, Third | _] = Pids = [ct_waits:member() || _ <- lists:seq(1, 50)],
+        ok = call(a, [{keep, N, {monitor, Pid}} || {N, Pid} <- lists:enumerate(Pids ++ [First])]),
+        ok = call(a, [{demonitor, 1}]),
+        ok = ct_trees:kill(whereis(a)),
+        ?assertEqual({50, [members]}, {length(info(monitors)), reasons(info(awake))}),
+        ct_trees:sleep(),
+        ok = ct_trees:kill(First),
+        ?awaitMatch([_, {down, 51}], state(a)),
+        ok = ct_trees:kill(Second),
+        ?awaitMatch([_, _, {down, 2}], state(a)),
+        ?assertMatch({error, {not_carried, [#{reason := link}]}},
+                     ct_trees:saved(a, [{apply, erlang, link, [Third]}])),
+        ok = call(a, [{apply, erlang, unlink, [Third]}]),
+        ok = quorate:change_sandbox(tree, #{tree => #{durable => false}}),
+        lose(),
+        ok = ct_trees:kill(Third),
+        ?awaitMatch([_, _, _, {down, 3}], state(a)),
+        ?assertEqual({2, 47}, {ct_waits:format(), length(info(monitors))})
     end).
 
 a_new_release(Config) ->
