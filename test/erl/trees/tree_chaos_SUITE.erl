@@ -2,6 +2,7 @@
 %% Moves money between the children of trees with saved calls, while children crash, nodes die and
 %% links are cut. Three hosts have a member and a worker each. SEED and ROUNDS choose the faults.
 %% Each tree also has a clerk, whose acknowledged timers and monitors must each be handled once.
+%% Vouchers are trees that a call ends, so only one caller of each may get a reply.
 -module(tree_chaos_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
@@ -12,6 +13,7 @@
 
 -define(HOSTS, [1, 2, 3]).
 -define(BANKS, [north, south, west]).
+-define(FAULTS, [crashes, move, kill, cut]).
 -define(CALLERS, 9).
 -define(WAIT, #{timeout => 40000}).
 
@@ -40,13 +42,15 @@ no_money_is_lost(Config) ->
                || N <- lists:seq(1, ?CALLERS)],
     Clients = [ct_trees:async(fun() -> rand:seed(exsss, {Seed, N, 1}), appointments(Bank, 1) end)
                || {N, Bank} <- lists:enumerate(?BANKS)],
-    [begin fault(Fault, Config), await_progress() end
-     || _ <- lists:seq(1, list_to_integer(os:getenv("ROUNDS", "1"))),
-        {_, Fault} <- lists:sort([{rand:uniform(), F} || F <- [crashes, move, kill, cut]])],
+    Vouchers = [Each || _ <- lists:seq(1, list_to_integer(os:getenv("ROUNDS", "1"))),
+                        {_, Fault} <- lists:sort([{rand:uniform(), F} || F <- ?FAULTS]),
+                        Each <- with_vouchers(Fault, Config)],
     [Pid ! stop || {Pid, _} <- Callers ++ Clients],
     Attempts = lists:sum([ct_trees:result(Caller) || Caller <- Callers]),
     lists:foreach(fun check/1, ?BANKS),
     lists:zipwith(fun check_clerk/2, ?BANKS, lists:map(fun ct_trees:result/1, Clients)),
+    Payments = lists:map(fun payments/1, Vouchers),
+    ?assertEqual(1, lists:max([Count || {_, Count} <- Payments]), Payments),
     {ok, Starts} = file:consult(audits(Config)),
     ct:pal("~b of ~b transfers acknowledged; ~b starts audited",
            [ets:info(acknowledged, size), Attempts, length(Starts)]),
@@ -67,6 +71,16 @@ check_clerk(Bank, Acknowledged) ->
     ?awaitMatch([], Expected -- Log()),
     All = Log(),
     ?assertEqual([], All -- lists:usort(All)).
+
+payments({Id, Callers}) ->
+    Results = lists:map(fun ct_trees:result/1, Callers),
+    Last = until_ok(fun() ->
+        case ct_voucher:redeem(call, Id, 5000) of
+            {error, not_found} -> {ok, gone};
+            Result -> Result
+        end
+    end),
+    {Id, length([paid || {ok, ok} <- [{ok, Last} | Results]])}.
 
 %% The auditor's adapter, which runs at each start of a tree, before any call.
 
@@ -124,13 +138,28 @@ appointments(Bank, N) ->
         {error, _} -> Later
     end.
 
+%% Each host tries each voucher, around the beginning of the next fault.
+issue() ->
+    Ids = [integer_to_binary(erlang:unique_integer([positive])) || _ <- lists:seq(1, 12)],
+    [until_ok(fun() -> ct_voucher:issue(Id, #{save_calls => true}) end) || Id <- Ids],
+    [{Id, [redeem(Id, Host, pick(ct_voucher:ways()), rand:uniform(800)) || Host <- ?HOSTS]}
+     || Id <- Ids].
+
+redeem(Id, Host, Way, Delay) ->
+    ct_trees:async(fun() ->
+        timer:sleep(Delay),
+        at(Host, fun() -> ct_voucher:redeem(Way, Id, 12000) end)
+    end).
+
 await_progress() ->
     Count = fun(Caller) -> length(ets:match(acknowledged, {{Caller, '_'}, '_'})) end,
     [await({progress, Caller}, fun() -> Count(Caller) > Before + 3 end)
      || {Caller, Before} <- [{Each, Count(Each)} || Each <- lists:seq(1, ?CALLERS)]].
 
-anywhere(Fun) ->
-    try on(ets:lookup_element(workers, pick(?HOSTS), 2), Fun)
+anywhere(Fun) -> at(pick(?HOSTS), Fun).
+
+at(Host, Fun) ->
+    try on(ets:lookup_element(workers, Host, 2), Fun)
     catch exit:Reason -> {error, Reason} % that node was killed
     end.
 
@@ -140,6 +169,12 @@ until_ok(Fun) ->
 pick(List) -> lists:nth(rand:uniform(length(List)), List).
 
 %% The faults
+
+with_vouchers(Fault, Config) ->
+    Vouchers = issue(),
+    fault(Fault, Config),
+    await_progress(),
+    Vouchers.
 
 fault(crashes, _) ->
     [begin
