@@ -113,7 +113,8 @@ tree_result({error, {not_carried, Problems}}) when length(Problems) >= 0 ->
                            || #{} = Each <- Problems]}};
 tree_result({error, {exception, Class, Reason}}) when is_atom(Class) ->
     {error, {exception, Class, without_maps(Reason)}};
-tree_result({error, {ended, Reason}}) -> {error, {ended, without_maps(Reason)}};
+tree_result({error, {Kind, Reason}}) when Kind =:= ended; Kind =:= caller_exits ->
+    {error, {Kind, without_maps(Reason)}};
 tree_result({error, Reason}) -> {error, without_maps(Reason)};
 tree_result(Result) -> Result.
 

@@ -37,7 +37,7 @@ texts(trees_not_carried) ->
       advice => <<"`Quorate.Tree.info/1` names each child, field and remedy.">>};
 texts(tree_parts_left_out) ->
     #{meaning => <<"A child of a tree has a timer, a message or a registration that can't be "
-                   "saved.">>,
+                   "saved, or wasn't told of interrupted work.">>,
       action => <<"Its state is saved without that part, which is lost when the tree sleeps or "
                   "restarts.">>,
       advice => <<"The `hints` of `Quorate.Tree.info/1` name each child and remedy.">>};

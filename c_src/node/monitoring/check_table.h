@@ -588,7 +588,7 @@
           "`Quorate.Tree.resend/2` delivers messages and timers.")             \
     CHECK(tree_parts_left_out, MEMBER, NOTE, 0,                                \
           "A child of a tree has a timer, a message or a registration that "   \
-          "can't be saved.",                                                   \
+          "can't be saved, or wasn't told of interrupted work.",               \
           "Its state is saved without that part, which is lost when the tree " \
           "moves, sleeps or restarts.",                                        \
           "The `hints` of `Quorate.Tree.info/1` name each child and remedy.")  \

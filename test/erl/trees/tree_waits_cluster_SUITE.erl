@@ -14,28 +14,35 @@
 -define(WAIT, #{timeout => 60000}).
 -define(HOUR, 3600000).
 -define(WAKES, #{wake_for_timers => true}).
+-define(DURABLE, #{durable => true}).
 %% With its default priority, an isolated tree would starve on a busy machine.
 -define(ISOLATED, #{priority => normal}).
 
 suite() -> [{timetrap, {seconds, 180}}].
 
-all() -> [{group, workers}, {group, restores}, {group, holds}, {group, takeovers}].
+all() -> [{group, workers}, {group, restores}, {group, holds}, {group, takeovers},
+          {group, durable}, {group, durable_takeovers}].
 
 groups() ->
     [{workers, [], [moves_and_drains, an_evicted_tree_wakes, an_isolated_tree]},
      {restores, [], [backups]},
      {holds, [], [restores_hold_overdue_timers]},
-     {takeovers, [], [a_takeover]}].
+     {takeovers, [], [a_takeover]},
+     {durable, [], [work_on_the_old_node, a_durable_tree, durable_backups]},
+     {durable_takeovers, [], [a_durable_takeover]}].
 
-init_per_group(Group, Given) when Group =/= takeovers ->
+init_per_group(Group, Given) when Group =/= takeovers, Group =/= durable_takeovers ->
     Config = ct_cluster:start(quorate_ct:start(tree_waits), ["--sleeping-max", "0"], Given),
     true = ct_backup:await_version(?config(client, Config), ?config(members, Config)),
     [{workers, [worker(Name, Config) || Name <- ["w1", "w2"]]} | Config];
-init_per_group(takeovers, Config) ->
+init_per_group(_, Config) ->
     ct_database:open(?MODULE, Config).
 
-end_per_group(takeovers, Config) -> ct_takeover:clean_up(Config), ct_database:close(Config);
-end_per_group(_, Config) -> ct_cluster:stop(Config).
+end_per_group(Group, Config) when Group =:= takeovers; Group =:= durable_takeovers ->
+    ct_takeover:clean_up(Config),
+    ct_database:close(Config);
+end_per_group(_, Config) ->
+    ct_cluster:stop(Config).
 
 moves_and_drains(Config) -> on_workers(Config, fun([First, Second]) ->
     [begin
@@ -107,11 +114,56 @@ restores_hold_overdue_timers(Config) ->
                             [{member, Member} | Config]),
     on(worker("held_worker", [{members, [Member]} | Config]), Look).
 
+a_durable_tree(Config) -> on_workers(Config, fun([First, Second]) ->
+    [begin
+         Start = {apply, quorate_tree, after_start, [started]},
+         create(child(a, [Start], #{}),
+                #{tree => ?DURABLE, isolation => Isolation, checkpoint => #{}}),
+         ok = call([], [{keep, tick, {apply, timer, send_interval, [?HOUR, tick]}},
+                        {keep, gone, {monitor, nobody}}]),
+         ?awaitMatch([_, {down, gone}], state([])),
+         {ok, #{worker := Owner}} = quorate:sandbox(tree),
+         {ok, _} = quorate:move_sandbox(tree, hd([First, Second] -- [Owner]), ?WAIT),
+         {ok, ok} = quorate:call(tree, [{demonitor, gone},
+                                        {apply, erlang, spawn_monitor, [timer, sleep, [?HOUR]]}]),
+         ok = ct_trees:save(),
+         Version = fun() -> element(3, quorate:recover_state(tree)) end,
+         Before = Version(),
+         ok = quorate:cast(tree, post),
+         ?awaitMatch(true, Version() > Before),
+         ct_trees:lose(),
+         ?assertEqual([started, {down, gone}, started, {demonitored, gone, false}, post,
+                       {down, unknown}, started], state([])),
+         ?assertMatch({[#{type := process, told := signal}], [_]},
+                      {ct_trees:info(interrupted), ct_trees:info(timers)}),
+         ?assertMatch({error, {ended, _}},
+                      quorate:call(tree, [{keep, x, {apply, atomics, new, [1, []]}}], ?WAIT))
+     end || Isolation <- [false, ?ISOLATED]]
+end).
+
+%% A task of the application's own supervisor outlives the move, and must not overlap its retry.
+work_on_the_old_node(Config) ->
+    [ok = ct_elixir:load([{node, Worker}]) || Worker <- ?config(workers, Config)],
+    on_workers(Config, fun(Workers) ->
+        create(child(a), #{tree => ?DURABLE}),
+        ok = call([], [{keep, task, {apply, 'Elixir.Task.Supervisor', async_nolink,
+                                     [tasks, timer, sleep, [?HOUR]]}}]),
+        #{pid := Task} = call([], {get, task}),
+        {ok, _} = quorate:move_sandbox(tree, hd(Workers -- [node(Task)]), ?WAIT),
+        ?assertMatch({[{down, _}], false},
+                     {state([]), erpc:call(node(Task), erlang, is_process_alive, [Task])})
+    end).
+
+backups(Config) -> backups(true, 0, Config).
+
+durable_backups(Config) -> backups(?DURABLE, 40, Config).
+
 %% The room stops when its member has left, and that member's node keeps running.
-backups(Config) ->
+backups(Tree, Guests, Config) ->
     [#{node := Origin} = First | _] = ?config(workers, Config),
     Due = on(First, fun() ->
-        create(child(room, [], #{{down, ann} => [{then, stop}]}), #{}),
+        create(child(room, [], #{{down, ann} => [{then, stop}]}), #{tree => Tree}),
+        ok = call([], [{monitor, ct_waits:member()} || _ <- lists:seq(1, Guests)]),
         register(ann, ct_waits:member()),
         {ok, ok} = saved([], [{keep, ann, {monitor, whereis(ann)}}, {send, post},
                               {keep, pid, {value, whereis(ann)}}, {timer, ?HOUR, close}]),
@@ -122,7 +174,8 @@ backups(Config) ->
     #{<<"backups">> := [#{<<"cluster">> := Cluster} | _]} = ct_rollbacks:backup(["list"], Old),
     timer:sleep(500),
     Look = fun() ->
-        ?awaitMatch({ok, [post]}, quorate:call({tree, []}, get)),
+        ?awaitMatch([[post]], [Log -- lists:duplicate(Guests, {down, unknown})
+                               || {ok, Log} <- [quorate:call({tree, []}, get)]]),
         {due() - Due > 400, node(call([], {get, pid})), ct_trees:aside()}
     end,
     [begin
@@ -141,12 +194,16 @@ backups(Config) ->
      end || {Name, Settings, Flags} <- [{"other", [], ["--sandbox", "tree", "--yes"]},
                                         {"restored", ["--await-restore", "true"], ["--yes"]}]].
 
+a_takeover(Config) -> takeover(?WAKES, Config).
+
+a_durable_takeover(Config) -> takeover(?DURABLE, Config).
+
 %% The new cluster has only the database, and the member is on a node outside of both.
-a_takeover(Config) ->
+takeover(Tree, Config) ->
     First = ct_takeover:start(Config, []),
     Ann = on(ct_takeover:boot(Config), fun ct_waits:member/0),
     Due = on(First, fun() ->
-        create([child(a)], #{tree => ?WAKES}),
+        create([child(a)], #{tree => Tree}),
         ok = call(a, [{keep, pid, {value, Ann}}, {timer, 6000, ring}, {timer, ?HOUR, close}]),
         At = due(),
         true = ct_trees:sleep(),
