@@ -190,16 +190,18 @@ stop(Id, Given) ->
 %% As in OTP, the pid is dead when `terminate_child' returns. The lookup shows the relay that its
 %% tree is gone, unless somebody has started it again already.
 await_exit(Pid) ->
-    case [Pid || {ok, Address} <- [quorate_tree_name_table:address(Pid)],
-                 look_up(Address) =:= absent] of
-        [Relay] ->
-            Ref = erlang:monitor(process, Relay),
-            receive {'DOWN', Ref, _, _, _} -> true
-            after ?EXIT_MS -> erlang:demonitor(Ref, [flush])
-            end;
-        [] ->
-            true
+    case quorate_tree_name_table:address(Pid) of
+        {ok, Address} -> await_exit(Pid, look_up(Address));
+        error -> true
     end.
+
+await_exit(Relay, absent) ->
+    Ref = erlang:monitor(process, Relay),
+    receive {'DOWN', Ref, _, _, _} -> true
+    after ?EXIT_MS -> erlang:demonitor(Ref, [flush])
+    end;
+await_exit(_, _) ->
+    true.
 
 %% Internals: listings
 

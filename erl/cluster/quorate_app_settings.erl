@@ -65,8 +65,8 @@
 %% The settings that only the application has, and those whose name a member has too.
 -define(OF_NODE, [autostart, members, daemon_path, tls, settings, adopt_after, peers, peers_timeout,
                   cluster, capacity, max_load, lookups, ownership_journal, limits, bootstrap_wait,
-                  local_keys,
-                  stop_timeout, isolation, releases, time_zone_database, tree_rules, tree_carry]).
+                  stop_timeout, isolation, releases, time_zone_database, tree_rules, tree_carry,
+                  local_keys]).
 -define(OF_BOTH, [member, name, join, data_dir, listen, cookie_file, postgres_durability,
                   cluster_size, found, on_stop, await_replicas, zone, vote, postgres_url,
                   state_store, expected_nodes, postgres_failover]).

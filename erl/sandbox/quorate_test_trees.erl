@@ -15,18 +15,21 @@ new() ->
 %% @doc Before the calling process creates a tree, or finds that it exists.
 -spec starting(quorate:any_id()) -> ok.
 starting(AnyId) ->
-    case is_testing() andalso quorate_node_table:id(AnyId) of
-        {ok, Id} -> remember(Id, quorate_client:sandbox(Id, #{}) =:= {error, not_found});
+    case {is_testing(), quorate_node_table:id(AnyId)} of
+        {true, {ok, Id}} -> remember(Id, quorate_client:sandbox(Id, #{}) =:= {error, not_found});
         _ -> ok
     end.
 
 %% @doc In a process of a tree, before it gets its state.
 -spec inherit() -> ok.
 inherit() ->
-    case is_testing() andalso {get('$callers'), own_tree()} of
-        {undefined, {[_ | _] = Callers, _}} -> _ = put('$callers', Callers), ok;
-        _ -> ok
+    case is_testing() andalso get('$callers') =:= undefined of
+        true -> inherit(own_tree());
+        false -> ok
     end.
+
+inherit({[], _}) -> ok;
+inherit({Callers, _}) -> _ = put('$callers', Callers), ok.
 
 %% @doc Returns the trees that a test of Quorate.Case has created, and those that they have created.
 -spec created_in(Scope :: binary()) -> [quorate:id()].

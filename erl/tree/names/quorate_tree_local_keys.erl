@@ -15,17 +15,20 @@ may_register() -> is_on() andalso is_outside(self()).
 
 -spec holder(quorate_tree_relay_protocol:target()) -> pid() | none.
 holder(Target) ->
-    case is_on() andalso quorate_tree_relay_protocol:holder(Target) of
-        {Pid, _} ->
-            case is_outside(Pid) of
-                true -> Pid;
-                false -> none
-            end;
-        _ ->
-            none
+    case is_on() of
+        true -> if_outside(quorate_tree_relay_protocol:holder(Target));
+        false -> none
     end.
 
 %% Internals
+
+if_outside({Pid, _}) ->
+    case is_outside(Pid) of
+        true -> Pid;
+        false -> none
+    end;
+if_outside(none) ->
+    none.
 
 is_on() ->
     not quorate_mode:is_release()
