@@ -97,7 +97,8 @@ a_crashed_temporary_root_sleeps(Config) -> under_leader(3, Config, fun(_, _) ->
          ?assertEqual({ok, 2}, saved([], add)),
          ok = quorate:pin(tree),
          {error, _} = saved([], crash),
-         ?awaitMatch({ok, 2}, saved([], get))
+         ?awaitMatch({ok, 2}, saved([], get)),
+         ok = quorate:change_sandbox(tree, #{tree => #{durable => false}})
      end || Isolation <- [false, ct_isolated:policy(#{})]]
 end).
 

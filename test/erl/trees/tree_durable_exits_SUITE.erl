@@ -16,7 +16,8 @@
 
 cases() ->
     [a_supervisor_gives_up, a_linked_supervisor_gives_up, the_restart_limit_is_exceeded,
-     a_temporary_root_waits_for_a_call, a_normal_exit_still_deletes, the_option_stays].
+     a_temporary_root_waits_for_a_call, a_normal_exit_still_deletes, a_root_exits_on_lost_work,
+     the_option_stays, work_needs_the_option].
 
 a_supervisor_gives_up(Config) -> on_node(Config, fun() ->
     Start = ct_plant:tree([server(a, 0)], #{intensity => 0}),
@@ -66,6 +67,19 @@ a_normal_exit_still_deletes(Config) -> on_node(Config, fun() ->
      end || Restart <- [transient, temporary], Reason <- [normal, shutdown, {shutdown, over}]]
 end).
 
+a_root_exits_on_lost_work(Config) -> on_node(Config, fun() ->
+    Work = {apply, erlang, spawn_monitor, [timer, sleep, [60000]]},
+    [begin
+         Spec = ct_waiter:child({}, [], #{{down, unknown} => [{exit, Reason}]}),
+         create(Spec#{restart => Restart}, ?DURABLE),
+         {ok, ok} = saved([], [{keep, x, {value, {Restart, Reason}}}, Work]),
+         {ok, #{pid := Wrapper}} = quorate:sandbox(tree),
+         kill(Wrapper),
+         ?awaitMatch({ok, {Restart, Reason}}, saved([], {get, x}))
+     end || Restart <- [transient, temporary],
+            Reason <- [interrupted, {shutdown, interrupted}, normal]]
+end).
+
 the_option_stays(Config) -> on_node(Config, fun() ->
     Spec = (server(root, 0))#{restart => temporary},
     create(Spec, #{}),
@@ -81,6 +95,19 @@ the_option_stays(Config) -> on_node(Config, fun() ->
     ok = quorate:change_sandbox(tree, #{tree => #{durable => false}}),
     crash(pid([])),
     await_status(tree, not_found)
+end).
+
+work_needs_the_option(Config) -> on_node(Config, fun() ->
+    create(server(root, 0), ?DURABLE),
+    {ok, ok} = saved([], fun(_) -> spawn_link(fun() -> receive go -> ok end end) end),
+    Before = quorate_client:read(quorate, specification, [tree]),
+    Undo = #{tree => #{durable => false}, restarts => #{max => 7}},
+    ?assertEqual({error, {badarg, {tree, needs_durable}}}, quorate:change_sandbox(tree, Undo)),
+    ?assertEqual(Before, quorate_client:read(quorate, specification, [tree])),
+    {ok, ok} = saved([], fun(Pid) -> unlink(Pid), kill(Pid), done end),
+    ok = quorate:change_sandbox(tree, Undo),
+    ct_trees:cycle(),
+    ?assertEqual(done, state([]))
 end).
 
 %% Returns once the whole tree has exited.
