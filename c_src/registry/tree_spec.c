@@ -208,13 +208,8 @@ bool tree_spec_needs_timers(struct bytes given)
 
 const char *tree_spec_contradiction(const struct tree_spec *tree)
 {
-    if (!tree->is_durable) {
-        return NULL;
-    }
-    if (is_given(tree->given, "carry", "state")) {
-        return "carry";
-    }
-    return is_given(tree->given, "save_calls", "false") ? "save_calls" : NULL;
+    return tree->is_durable && is_given(tree->given, "carry", "state") ? "carry"
+                                                                       : NULL;
 }
 
 /* Only a worker can look into a module for its start function. */

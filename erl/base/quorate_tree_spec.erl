@@ -31,7 +31,7 @@
 %% `context': the start function takes a context. `adopt': the stored
 %% state may be a default checkpoint. `resets': the requests of `quorate_tree:reset/2'.
 -type why() :: options | on_restart | children | carry | wake_for_timers | context | adopt | resets
-             | save_calls | durable | {contradicts_durable, carry | save_calls}
+             | save_calls | durable | {contradicts_durable, carry}
              | {unknown_option, term()}.
 
 -define(LATER_KEYS, [carry, wake_for_timers, save_calls]).
@@ -210,8 +210,6 @@ check(Options, Keys) ->
     end.
 
 check_together(#{durable := true, carry := state}) -> {error, {contradicts_durable, carry}};
-check_together(#{durable := true, save_calls := false}) ->
-    {error, {contradicts_durable, save_calls}};
 check_together(Options) -> {ok, Options}.
 
 is_valid(durable, IsDurable) -> is_boolean(IsDurable);

@@ -56,7 +56,7 @@ to_call({Relay, _} = From, {relayed, Sender, {MailId, Hash, Target, Action}}, Op
 
 -spec saves_stops(quorate_tree_spec:options()) -> boolean().
 saves_stops(Options) ->
-    maps:get(save_calls, Options, quorate_tree_spec:is_durable(Options)) =/= false.
+    quorate_tree_spec:is_durable(Options) orelse maps:get(save_calls, Options, false) =/= false.
 
 %% @doc A request is saved if the user's function has no clause for it, or doesn't return.
 -spec is_saved(action(), quorate_tree_spec:options()) -> boolean().
@@ -66,10 +66,10 @@ is_saved({call, Request}, #{save_calls := {Module, Function}}) ->
         {exit, _} -> true;
         timeout -> ok = log_timeout(Module, Function), true
     end;
-is_saved({call, _}, #{save_calls := IsSaved}) ->
-    IsSaved;
 is_saved({call, _}, #{durable := true}) ->
     true;
+is_saved({call, _}, #{save_calls := IsSaved}) ->
+    IsSaved;
 is_saved({terminate_child, _} = Request, Options) ->
     is_saved({call, Request}, Options);
 is_saved(_, _) ->

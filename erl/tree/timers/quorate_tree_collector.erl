@@ -151,6 +151,7 @@ handle_call({crashes, Wrapper}, _, #state{crashes = Before} = State) ->
 handle_cast({Pid, {named, Timers}}, #state{named = Named} = State) ->
     {noreply, State#state{named = watch(Pid, Timers, Named)}};
 handle_cast({Pid, {server, Wrapper}}, State) ->
+    ok = quorate_tree_work_table:remove(Pid), % it was spawned, and has called `enter_loop'
     {noreply, add_server(Pid, Wrapper, State)};
 handle_cast({_, {released, Wrapper}}, #state{wrappers = Wrappers} = State) ->
     {noreply, State#state{wrappers = watch(Wrapper, false, Wrappers)}};

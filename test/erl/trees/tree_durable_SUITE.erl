@@ -82,8 +82,8 @@ other_changes_are_saved(Config) ->
 
 reads_do_not_write(Config) ->
     on_node(Config, fun() ->
-        create([server(a, 0)]),
-        1 = call(a, add),
+        create([server(a, 0)], #{tree => #{save_calls => false}}), % its default exempts nothing
+        ?assertEqual({1, [1]}, {call(a, add), stored()}),
         Version = version(),
         ?assertEqual({1, Version}, {state(a), version()}),
         ok = quorate:cast({tree, a}, fun(N) -> N + 1 end),

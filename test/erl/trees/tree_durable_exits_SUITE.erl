@@ -91,7 +91,7 @@ the_option_stays(Config) -> on_node(Config, fun() ->
      end || Changes <- [?DURABLE, #{tree => true}, #{spec => Spec}]],
     [?assertEqual({error, {badarg, {tree, {contradicts_durable, Key}}}},
                   quorate:change_sandbox(tree, #{tree => #{Key => Value}}))
-     || {Key, Value} <- [{carry, state}, {save_calls, false}]],
+     || {Key, Value} <- [{carry, state}]],
     ok = quorate:change_sandbox(tree, #{tree => #{durable => false}}),
     crash(pid([])),
     await_status(tree, not_found)
