@@ -22,7 +22,8 @@ all() ->
     [three_nodes, two_nodes, only_idle_servers_fail, an_isolated_load_hangs,
      beside_earlier_failures, failures_on_another_node_count, other_code_ends_backoffs,
      retry_takes_all, a_crash_is_named, a_tree_is_rolled_back, a_server_is_rolled_back,
-     the_rebalancer_avoids_broken_code, a_silent_worker_is_no_evidence].
+     the_rebalancer_avoids_broken_code, a_silent_worker_is_no_evidence,
+     a_skipped_conversion_warns].
 
 init_per_testcase(Case, Config) -> [{context, quorate_ct:start(Case)} | Config].
 
@@ -95,18 +96,17 @@ roll_back(Config, Release) ->
 %% One room fails, and the others then stay away from both broken nodes.
 the_rebalancer_avoids_broken_code(Config) ->
     [A, B, C] = cluster(Config, ["a", "b", "c"], [{settings, #{rebalance => none}}]),
-    Names = [Name || #{node := Name} <- [A, B]],
     ok = on(C, fun() ->
         [?awaitMatch({ok, _}, quorate:move_sandbox(Id, node(), ?WAIT))
-         || #{id := Id, node := Node} <- quorate:sandboxes(), Node =/= node()],
+         || #{id := Id, worker := Node} <- quorate:sandboxes(), Node =/= node()],
         ok
     end),
-    First = replace(Config, A, broken_room, [B, C]),
+    #{node := Name} = First = replace(Config, A, broken_room, [B, C]),
     {0, _, _} = wait(Config, First, "tolerance"),
     Second = replace(Config, B, broken_room, [First, C]),
     Failures = fun(Node) -> quorate_ct:call(Node, quorate_start_failures, list, []) end,
     ?awaitMatch([_], begin
-                         _ = quorate_ct:call(C, quorate, move_sandbox, [room(1), hd(Names), ?WAIT]),
+                         _ = quorate_ct:call(C, quorate, move_sandbox, [room(1), Name, ?WAIT]),
                          Failures(First)
                      end),
     ok = refuses(Config, First),
@@ -133,6 +133,16 @@ a_silent_worker_is_no_evidence(Config) ->
     ok = gives_up(Config, A, "gets no answer from b@"),
     unlock = on(B, fun() -> quorate_code_identity ! unlock end),
     _ = passes(Config, A).
+
+%% The module is its own adapter, which the release therefore changes.
+a_skipped_conversion_warns(Config) ->
+    [A] = cluster(Config, ["a"], []),
+    Options = ?WAIT#{tree => #{children => #{room => room}}},
+    {ok, _} = quorate_ct:call(A, quorate, create_sandbox, [lobby, {room, start_link, []}, Options]),
+    New = replace(Config, A, edited_room, []),
+    ?awaitMatch({ok, 0}, quorate_ct:call(New, quorate, call, [lobby, get])),
+    ok = says(0, ["warning: .* lobby: code_change of room was skipped"],
+              wait(Config, New, "starts")).
 
 only_idle_servers_fail(Config) ->
     [A, B] = cluster(Config, ["a", "b"], [{settings, #{rebalance => none}}]),
@@ -240,6 +250,7 @@ start_unless_broken(Reason, _) ->
 modules(first) -> [room(1, "{ok, N}"), cart(1, "N")];
 modules(fixed) -> [room(2, "{ok, N}"), cart(2, "N")];
 modules(new_room) -> [room(2, "{ok, N}"), cart(1, "N")];
+modules(edited_room) -> [room(2, "{ok, 100 * N}"), cart(1, "N")];
 modules(new_cart) -> [room(1, "{ok, N}"), cart(2, "N")];
 modules(broken) -> [room(2, "error(N)"), cart(2, "error(N)")];
 modules(broken_room) -> [room(2, "error(N)"), cart(1, "N")];
