@@ -44,7 +44,9 @@ texts(tree_parts_left_out) ->
 texts(code_change_skipped) ->
     #{meaning => <<"A child has a new version, but only its adapter has converted its state.">>,
       action => <<"`code_change` gets only an unchanged adapter's value of the state's shape.">>,
-      advice => <<"Check that the adapter's `restore/2` converts older values.">>};
+      advice => <<"Define `converted_by/0` in the adapter. If its `restore/2` "
+                  "hasn't converted the state, `Quorate.Tree.decode/1` shows the "
+                  "earlier one as `unconverted`.">>};
 texts(tree_states_set_aside) ->
     #{meaning => <<"A tree has saved states that none of its children has taken, messages that "
                    "keep crashing a child, or timers that `--hold-timers` has held.">>,

@@ -615,7 +615,9 @@
           "state.",                                                            \
           "`code_change` gets only an unchanged adapter's value of the "       \
           "state's shape.",                                                    \
-          "Check that the adapter's `restore/2` converts older values.")       \
+          "Define `converted_by/0` in the adapter. If its `restore/2` "        \
+          "hasn't converted the state, `Quorate.Tree.decode/1` shows the "     \
+          "earlier one as `unconverted`.")                                     \
     CHECK(steps_in_transactions, MEMBER, NOTE, 0,                              \
           "A job has run a step inside `Repo.transaction`.",                   \
           "The step stays saved after a rollback, so its rows would be lost.", \
