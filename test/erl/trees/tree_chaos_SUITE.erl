@@ -3,6 +3,7 @@
 %% links are cut. Three hosts have a member and a worker each. SEED and ROUNDS choose the faults.
 %% Each tree also has a clerk, whose acknowledged timers and monitors must each be handled once.
 %% Vouchers are trees that a call ends, so only one caller of each may get a reply.
+%% Durable diaries must keep all that a reply has shown, including that of a read.
 -module(tree_chaos_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
@@ -14,6 +15,7 @@
 -define(HOSTS, [1, 2, 3]).
 -define(BANKS, [north, south, west]).
 -define(FAULTS, [crashes, move, kill, cut]).
+-define(DIARIES, [red, green]).
 -define(CALLERS, 9).
 -define(WAIT, #{timeout => 40000}).
 
@@ -34,7 +36,7 @@ end_per_suite(Config) ->
 no_money_is_lost(Config) ->
     Seed = list_to_integer(os:getenv("SEED", "1")),
     _ = rand:seed(exsss, Seed),
-    _ = [ets:new(Table, [named_table, public]) || Table <- [workers, acknowledged]],
+    _ = [ets:new(Table, [named_table, public]) || Table <- [workers, acknowledged, promises]],
     [start_member(Host, Config) || Host <- ?HOSTS],
     [start_worker(Host, Config) || Host <- ?HOSTS],
     lists:foreach(fun create/1, ?BANKS),
@@ -42,15 +44,20 @@ no_money_is_lost(Config) ->
                || N <- lists:seq(1, ?CALLERS)],
     Clients = [ct_trees:async(fun() -> rand:seed(exsss, {Seed, N, 1}), appointments(Bank, 1) end)
                || {N, Bank} <- lists:enumerate(?BANKS)],
+    [until_ok(fun() -> ct_diary:create(Diary) end) || Diary <- ?DIARIES],
+    Writers = [ct_trees:async(fun() -> rand:seed(exsss, {Seed, N, 2}), write(Diary) end)
+               || {N, Diary} <- lists:enumerate(?DIARIES ++ ?DIARIES)],
     Vouchers = [Each || _ <- lists:seq(1, list_to_integer(os:getenv("ROUNDS", "1"))),
                         {_, Fault} <- lists:sort([{rand:uniform(), F} || F <- ?FAULTS]),
                         Each <- with_vouchers(Fault, Config)],
-    [Pid ! stop || {Pid, _} <- Callers ++ Clients],
+    [Pid ! stop || {Pid, _} <- Callers ++ Clients ++ Writers],
     Attempts = lists:sum([ct_trees:result(Caller) || Caller <- Callers]),
     lists:foreach(fun check/1, ?BANKS),
     lists:zipwith(fun check_clerk/2, ?BANKS, lists:map(fun ct_trees:result/1, Clients)),
     Payments = lists:map(fun payments/1, Vouchers),
     ?assertEqual(1, lists:max([Count || {_, Count} <- Payments]), Payments),
+    lists:foreach(fun ct_trees:result/1, Writers),
+    lists:foreach(fun check_diary/1, ?DIARIES),
     {ok, Starts} = file:consult(audits(Config)),
     ct:pal("~b of ~b transfers acknowledged; ~b starts audited",
            [ets:info(acknowledged, size), Attempts, length(Starts)]),
@@ -81,6 +88,14 @@ payments({Id, Callers}) ->
         end
     end),
     {Id, length([paid || {ok, ok} <- [{ok, Last} | Results]])}.
+
+check_diary(Diary) ->
+    Entries = until_ok(fun() -> ct_diary:settled_entries(Diary) end),
+    {Ways, Promises} = lists:unzip([Each || [Each] <- ets:match(promises, {'_', Diary, '$1'})]),
+    ct:pal("diary ~w: ~b replies, ~b entries, ~b tasks interrupted",
+           [Diary, length(Ways), length(Entries), length([Key || {Key, interrupted} <- Entries])]),
+    ?assertEqual([], ct_diary:ways() -- Ways),
+    ct_diary:check(Promises, Entries).
 
 %% The auditor's adapter, which runs at each start of a tree, before any call.
 
@@ -141,7 +156,8 @@ appointments(Bank, N) ->
 %% Each host tries each voucher, around the beginning of the next fault.
 issue() ->
     Ids = [integer_to_binary(erlang:unique_integer([positive])) || _ <- lists:seq(1, 12)],
-    [until_ok(fun() -> ct_voucher:issue(Id, #{save_calls => true}) end) || Id <- Ids],
+    [until_ok(fun() -> ct_voucher:issue(Id, #{Option => true}) end)
+     || Id <- Ids, Option <- [pick([save_calls, durable])]],
     [{Id, [redeem(Id, Host, pick(ct_voucher:ways()), rand:uniform(800)) || Host <- ?HOSTS]}
      || Id <- Ids].
 
@@ -150,6 +166,17 @@ redeem(Id, Host, Way, Delay) ->
         timer:sleep(Delay),
         at(Host, fun() -> ct_voucher:redeem(Way, Id, 12000) end)
     end).
+
+write(Diary) ->
+    [begin timer:sleep(rand:uniform(30)), use(Way, Diary) end || Way <- ct_diary:ways()],
+    receive stop -> ok after 0 -> write(Diary) end.
+
+use(Way, Diary) ->
+    Key = erlang:unique_integer(),
+    case anywhere(fun() -> ct_diary:use(Way, Diary, Key) end) of
+        {ok, Promise} -> ets:insert(promises, {Key, Diary, {Way, Promise}});
+        {error, _} -> false
+    end.
 
 await_progress() ->
     Count = fun(Caller) -> length(ets:match(acknowledged, {{Caller, '_'}, '_'})) end,
@@ -179,13 +206,19 @@ with_vouchers(Fault, Config) ->
 fault(crashes, _) ->
     [begin
          timer:sleep(rand:uniform(30)),
+         use(cast, Diary),
+         anywhere(fun() -> ct_diary:crash(Diary) end)
+     end || _ <- lists:seq(1, 20), Diary <- ?DIARIES],
+    [begin
+         timer:sleep(rand:uniform(30)),
          Work = {ct_bank, kill, [Bank, pick([a, b, c, clerk])]},
          anywhere(fun() -> quorate_tree:run(Bank, Work) end)
      end || _ <- lists:seq(1, 30), Bank <- ?BANKS];
 fault(move, _) ->
-    [until_ok(fun() -> quorate:move_sandbox(Bank, node(), ?WAIT) end) || Bank <- ?BANKS];
+    [until_ok(fun() -> quorate:move_sandbox(Id, node(), ?WAIT) end) || Id <- ?BANKS ++ ?DIARIES];
 fault(kill, Config) ->
     {Host, Worker} = owner(pick(?BANKS)),
+    bring_diary(Worker),
     ok = quorate_ct:kill_node(?config(context, Config), Worker),
     _ = quorate_ct:kill_process(?config(context, Config), "q" ++ integer_to_list(Host), "KILL"),
     await_progress(),
@@ -193,11 +226,17 @@ fault(kill, Config) ->
     start_worker(Host, Config);
 fault(cut, Config) ->
     Bank = pick(?BANKS),
-    {Host, _} = owner(Bank),
+    {Host, Worker} = owner(Bank),
+    bring_diary(Worker),
     Cuts = [Cut || Other <- ?HOSTS -- [Host], Cut <- [{Host, Other}, {Other, Host}]],
     ok = test_net:rules(?config(net, Config), test_net:drop_all(Cuts)),
     await(failover, fun() -> element(1, owner(Bank)) =/= Host end),
     ok = test_net:rules(?config(net, Config), []).
+
+bring_diary(#{node := Node}) ->
+    Diary = pick(?DIARIES),
+    until_ok(fun() -> quorate:move_sandbox(Diary, Node, ?WAIT) end),
+    [use(Way, Diary) || Way <- [start_task, cast]].
 
 owner(Bank) ->
     #{worker := Node} = until_ok(fun() -> quorate:await_sandbox(Bank, #{timeout => 500}) end),
