@@ -158,7 +158,7 @@ retry(Id, All) ->
 change(Id, Given, All) ->
     Changes = quorate_local_input:sandbox_options(change, Given),
     #entry{options = Before, spec = Spec} = Entry = existing(Id, All),
-    ok = check_digest(Changes, erlang:md5(Spec)),
+    ok = check_digest(Changes, digest(Spec)),
     Options = maps:merge(Before, maps:without([spec, if_spec], Changes)),
     quorate_spec:sleep_after(Options) =:= {error, no_checkpoint}
         andalso throw({error, {badarg, no_checkpoint}}),
@@ -181,10 +181,11 @@ pin(Id, IsPinned, All) ->
 -spec get(term(), sandboxes()) -> quorate:sandbox().
 get(Id, All) -> row(find(Id, All)).
 
--spec specification(term(), sandboxes()) -> #{spec := term(), options := map(), digest := binary()}.
+-spec specification(term(), sandboxes()) ->
+          #{spec := term(), options := map(), digest := integer()}.
 specification(Id, All) ->
     #entry{spec = Spec, options = Options} = find(Id, All),
-    #{spec => quorate_etf:decode(Spec), options => Options, digest => erlang:md5(Spec)}.
+    #{spec => quorate_etf:decode(Spec), options => Options, digest => digest(Spec)}.
 
 -spec list(map(), sandboxes()) -> [quorate:sandbox()].
 list(Options, #sandboxes{entries = Entries}) ->
@@ -288,6 +289,8 @@ timeout(Timer, Id, #sandboxes{entries = Entries} = All) ->
 
 check(ok) -> ok;
 check({error, Reason}) -> throw({error, Reason}).
+
+digest(Spec) -> binary:decode_unsigned(binary_part(erlang:md5(Spec), 0, 8)).
 
 check_digest(#{if_spec := Expected}, Digest) when Expected =/= Digest -> throw({error, busy});
 check_digest(#{}, _) -> ok.
