@@ -401,6 +401,8 @@ verify() ->
             case quorate_bounded:run(fun try_internals/0, ?VERIFY_MS, []) of
                 {ok, ok} ->
                     persistent_term:put(?MODULE, ok);
+                {ok, untraced} ->
+                    ok; % the next start tries again
                 Failure ->
                     Text = io_lib:format("`tree: true` relies on internals that differ in OTP ~s; "
                                          "use OTP 25 to 29, or upgrade Quorate (~0tP)",
@@ -474,7 +476,8 @@ try_internals() ->
     {exit, Machine, normal} = receive {Supervisor, Exit} -> Exit end,
     [{done, Empty} | _] = events(Supervisor),
     [] = children(supervisor, Empty),
-    gen_server:stop(Supervisor).
+    ok = gen_server:stop(Supervisor),
+    quorate_tree_otp_loop:verify().
 
 -dialyzer({no_return, enter_again/1}).
 enter_again(Hook) ->
