@@ -106,7 +106,7 @@ ensure_once(Id, Spec, Options) ->
         {ok, #{epoch := Epoch} = Sandbox} ->
             ok = case Before of
                      {error, not_found} -> ok;
-                     _ -> quorate_ensured_rules:check(map_get(id, Sandbox), Options)
+                     _ -> quorate_ensured_rules:check(map_get(id, Sandbox), Options#{spec => Spec})
                  end,
             Until = Asked + quorate_client:timeout(Options),
             case {quorate_locator:await(Id, Sandbox, Until), Before} of

@@ -1,23 +1,44 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc Warns when `ensure_sandbox' is given other rules than an existing tree has, once for each
-%% module and set of rules. Applications call it for each request, so the stored rules are read
-%% only once for each tree, as far as a small cache remembers.
+%% @doc Warns when a tree keeps, or loses, other options than its caller may expect, once for each
+%% module and set of options. Applications call `ensure_sandbox' for each request, so the stored
+%% specification is read only once for each tree, as far as a small cache remembers.
 -module(quorate_ensured_rules).
 
--export([check/2]).
+-export([check/2, changed/3]).
 
 -define(SLOTS, 32768).
 
--spec check(quorate:id(), SandboxOptions :: map()) -> ok.
-check(Id, #{tree := Tree}) ->
-    Mark = 1 + erlang:phash2({Id, Tree}),
+%% @doc Compares what `ensure_sandbox' was given with the sandbox that it has found.
+-spec check(quorate:id(), Given :: #{tree => term(), spec => term(), _ => _}) -> ok.
+check(Id, #{tree := Tree} = Given) ->
+    Module = module(quorate_tree_spec:unloaded_spec(maps:get(spec, Given, #{}))),
+    Mark = 1 + erlang:phash2({Id, Tree, Module}),
     case atomics:exchange(cache(), 1 + erlang:phash2(Id, ?SLOTS), Mark) of
-        Mark -> ok;
-        _ -> _ = spawn(fun() -> compare(Id, quorate_tree_spec:user_options(Tree)) end), ok
+        Mark ->
+            ok;
+        _ ->
+            _ = spawn(fun() -> compare(Id, quorate_tree_spec:user_options(Tree), Given) end),
+            ok
     end;
 check(_, _) ->
     ok.
+
+%% @doc After `change_sandbox', with the stored specifications.
+-spec changed(quorate:any_id(), Before :: term(), After :: term()) -> ok.
+changed(Id, Before, After) ->
+    [{ok, _, Old}, {ok, _, New}] = lists:map(fun quorate_tree_spec:unwrap/1, [Before, After]),
+    Dropped = [{Key, Value}
+               || {Key, Default} <- maps:to_list(maps:without(maps:keys(New), with_defaults(New))),
+                  #{Key := Value} <- [Old], Value =/= Default, Key =/= durable],
+    case Dropped =/= [] andalso quorate_log:is_first({change_sandbox, module(After), Dropped}) of
+        true ->
+            logger:warning("quorate: change_sandbox drops ~0tP from tree ~ts, because the option "
+                           "tree replaces all earlier options; repeat those that you want to keep",
+                           [quorate_redact:term(Dropped), 30, quorate_log:text(Id)]);
+        false ->
+            ok
+    end.
 
 %% Internals
 
@@ -27,13 +48,42 @@ cache() ->
         Cache -> Cache
     end.
 
-compare(Id, {ok, Given}) ->
+compare(Id, {ok, Options}, Given) ->
     case quorate_client:read(quorate, specification, [Id]) of
-        {ok, #{spec := Spec}} -> warn(Id, Given, quorate_tree_spec:unwrap(Spec));
-        {error, _} -> atomics:put(cache(), 1 + erlang:phash2(Id, ?SLOTS), 0)
+        {ok, #{spec := Spec}} ->
+            ok = warn(Id, Options, quorate_tree_spec:unwrap(Spec)),
+            warn_of_module(Id, module(Spec), modules(Given));
+        {error, _} ->
+            atomics:put(cache(), 1 + erlang:phash2(Id, ?SLOTS), 0)
     end;
-compare(_, {error, _}) ->
+compare(_, {error, _}, _) ->
     ok.
+
+%% A module's `child_spec' may name another module, but isolated code must not run here.
+modules(#{spec := Spec} = Given) ->
+    [module(quorate_tree_spec:unloaded_spec(Spec))
+     | [module(quorate_tree_spec:spec(Spec)) || maps:get(isolation, Given, false) =:= false]];
+modules(#{}) ->
+    [].
+
+module(Spec) ->
+    case quorate_spec:parse(Spec) of
+        {ok, #{start := Start}} -> quorate_spec:user_module(Start);
+        {error, _} -> undefined
+    end.
+
+warn_of_module(_, _, []) ->
+    ok;
+warn_of_module(Id, Stored, [Module | _] = Given) ->
+    case not lists:member(Stored, Given) andalso quorate_log:is_first({?MODULE, Stored, Module}) of
+        true ->
+            logger:warning("quorate: ensure_sandbox returns the existing sandbox ~ts, which runs "
+                           "~tw instead of ~tw. Give each kind of tree its own ids, such as with a "
+                           "prefix; after renaming a module, call change_sandbox with the option "
+                           "spec", [quorate_log:text(Id), Stored, Module]);
+        false ->
+            ok
+    end.
 
 warn(Id, Given, {ok, #{start := {Module, _, _}}, Stored}) ->
     Differences = maps:to_list(with_defaults(Given)) -- maps:to_list(with_defaults(Stored)),

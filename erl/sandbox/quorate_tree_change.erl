@@ -74,7 +74,9 @@ repeat(Attempt, Until) ->
 change(Id, {ok, #{spec := Spec} = Stored}, Changes, Store) ->
     case {quorate_tree_spec:unwrap(Spec), maps:get(tree, Changes, false)} of
         {{ok, Child, Options}, _} ->
-            replace(Id, next_spec(Child, Options, Changes, Stored), Changes, Stored, Store);
+            Next = next_spec(Child, Options, Changes, Stored),
+            ok = found(replace(Id, Next, Changes, Stored, Store)),
+            quorate_ensured_rules:changed(Id, Spec, Next);
         {error, false} -> Store(maps:remove(tree, Changes));
         {error, _} -> adopt(Id, Stored, Changes, Store)
     end;

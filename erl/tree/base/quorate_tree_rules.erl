@@ -5,7 +5,7 @@
 %% ignored such rules, and a stored `fresh' that began to act would drop a state.
 -module(quorate_tree_rules).
 
--export([rule/4, id/2, from_init/3, is_adapter/1, mistakes/2]).
+-export([rule/4, id/2, from_init/3, is_adapter/1, mistakes/2, log_missing/1]).
 
 -export_type([id/0]).
 
@@ -63,6 +63,24 @@ mistakes(Procs, Options) ->
             || {Path, Proc, _} <- Kinds,
                Problem <- of_adapter(Proc) ++ of_fields(Path, Proc, Configured, Options)].
 
+%% @doc Logs once what `tree_rules' names, and neither this node nor this tree has. An isolated tree
+%% sees only its own code.
+-spec log_missing([{quorate_tree:path(), #proc{}}]) -> ok.
+log_missing(Procs) ->
+    New = [Rule || not quorate_tree_host:is_isolated(),
+                   Rule <- maps:to_list(quorate_tree_config:rules()),
+                   quorate_log:is_first({tree_rules, Rule})],
+    Keys = [Key || New =/= [], {Path, Proc} <- Procs, Key <- keys(Path, Proc)],
+    _ = [logger:log(level(atom_to_list(Key)),
+                    "quorate: tree_rules names ~tw, but there is no such module. Unless it is the "
+                    "id of a child, that rule has no effect; correct the name", [Key])
+         || {Key, _} <- New, not lists:member(Key, Keys), is_missing(Key)],
+    _ = [logger:warning("quorate: tree_rules names the adapter ~tw, but there is no such module; "
+                        "correct the name, or use fresh, keep or skip_terminate", [Rule])
+         || {Key, Rule} <- New, not lists:member(Key, Keys), not lists:member(Rule, ?WORDS),
+            is_missing(Rule)],
+    ok.
+
 %% Internals
 
 stored(Options) -> maps:get(children, Options, #{}).
@@ -89,6 +107,12 @@ exports(Module, Function, Arity) ->
         andalso erlang:function_exported(Module, Function, Arity).
 
 %% Internals: mistakes
+
+is_missing(Term) -> is_atom(Term) andalso code:which(Term) =:= non_existing.
+
+%% A plain atom is as likely to be an id in another tree.
+level("Elixir." ++ _) -> warning;
+level(_) -> notice.
 
 unused(_, {'$quorate_option', _, _}, _, _) ->
     [];

@@ -212,6 +212,7 @@ reuse(Ref, {To, _}, Running, Item, Resumed) ->
 
 add_monitor({{How, _, _, Term}, _} = Item, Resumed) ->
     {To, Tag} = unpack(Term, #{}),
+    ok = quorate_tree_stall:before_monitor(To),
     Ref = erlang:monitor(process, To, [{tag, Tag}]),
     expect({monitor, Ref}, Item,
            put_wait(Ref, #wait{how = How, to = To, message = Tag}, Item, Resumed)).

@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% Casts between trees whose node stops, and what a node's relays may cost.
+%% Casts between trees whose node stops, what a node's relays may cost, and a full connection.
 -module(tree_casts_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
@@ -15,7 +15,7 @@ suite() -> [{timetrap, {seconds, 120}}].
 
 all() ->
     [casts_outlast_their_node, the_last_node_logs_its_casts, a_queue_is_bounded,
-     relays_make_room_for_processes, relays_make_room_in_memory].
+     relays_make_room_for_processes, relays_make_room_in_memory, a_blocked_restore_is_logged].
 
 init_per_testcase(Case, Config) -> [{context, quorate_ct:start(Case)} | Config].
 
@@ -94,6 +94,32 @@ assert_oldest_leave(Kept, Relays) ->
     ?awaitMatch([], alive(lists:sublist(Relays, 10))),
     ?assertEqual([lists:last(Relays) | Kept], alive([lists:last(Relays) | Kept])),
     ?assertEqual(0, gen_server:call(quorate_tree:whereis_name(id(4)), get, ?WAIT_MS)).
+
+a_blocked_restore_is_logged(Config) ->
+    Context = ?config(context, Config),
+    [Home, #{node := Far, os_pid := OsPid}] =
+        [quorate_ct:node(Context, Name) || Name <- ["home", "far"]],
+    _ = ct_nodes:run_application(Home, [{member, local}, {data_dir, temporary}]),
+    Member = on(Home, fun() ->
+        Pid = spawn(Far, timer, sleep, [infinity]),
+        ct_trees:create([ct_plant:server(a, 0)]),
+        {ok, ok} = ct_trees:saved(a, fun(_) -> {monitor(process, Pid), Pid} end),
+        true = ct_trees:sleep(),
+        Pid
+    end),
+    ok = quorate_ct:signal(OsPid, "STOP"),
+    try on(Home, fun() ->
+        _ = [spawn(erlang, send, [Member, <<0:(1 bsl 23)>>]) || _ <- lists:seq(1, 64)],
+        ?awaitMatch(nosuspend, erlang:send(Member, probe, [nosuspend])),
+        ct_trees:follow_log(),
+        Caller = ct_trees:async(fun() -> ct_trees:state(a) end),
+        ct_trees:await_log("waits for the full connection"),
+        true = erlang:disconnect_node(Far),
+        ct_trees:result(Caller)
+    end)
+    after
+        quorate_ct:signal(OsPid, "CONT")
+    end.
 
 %% The server
 
