@@ -214,6 +214,21 @@ try_control tree_call_during_snapshot 's/element(1, Phase) =:= open ->/element(1
     a_reply_follows_its_snapshot
 try tree_cast_overtakes erl/tree/wrapper/quorate_tree_control.erl 's/Same =:= Relay, Earlier < Number/&, Earlier < 0/' \
     tree_names_SUITE messages_keep_their_order
+relay=erl/tree/names/quorate_tree_relay.erl
+try relay_repeats_a_call $relay 's/Mail#mail.action =:= find end/is_record(Mail, mail) end/' \
+    tree_relay_SUITE an_unanswered_call_is_not_repeated
+try relay_reorders_calls $relay 's/Ordered = lists:reverse(.*/Ordered = Lookups ++ Queue,/' \
+    tree_relay_SUITE returned_calls_keep_their_order
+try relay_overtakes_another $relay 's/Ref = quorate_remote:monitor(Pid, /Ref = quorate_remote:monitor(nobody, /' \
+    tree_casts_SUITE casts_outlast_their_node
+try tree_end_is_not_written erl/tree/wrapper/quorate_tree_ending.erl 's/Map#{finished =>/Map#{ignored =>/' \
+    tree_relay_SUITE an_acknowledged_stop_is_final
+try tree_read_is_undone erl/tree/names/quorate_tree_relay_protocol.erl \
+    's/^is_saved({call, _}, #{durable := true}) ->/is_saved({call, {read, _}}, _) -> false; &/' \
+    tree_chaos_SUITE no_money_is_lost
+try tree_change_counts_as_read erl/tree/wrapper/quorate_tree_changes.erl \
+    's/false -> Wrapper#wrapper{is_acknowledged = false}/false -> Wrapper/' \
+    tree_chaos_SUITE no_money_is_lost
 try tree_name_is_not_saved erl/tree/names/quorate_tree_relay_protocol.erl 's/is_saved = true, ms/ms/' \
     tree_chaos_SUITE no_money_is_lost
 try tree_part_ignores_mail erl/tree/save/quorate_tree_incremental.erl 's/{_, 0}, {_, waiting}/_, _/' \

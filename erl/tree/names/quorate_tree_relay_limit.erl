@@ -100,14 +100,16 @@ for_memory(Offers, #state{memory_max = Max, groups = Groups}) ->
         _ -> 0
     end.
 
+make_room(Count, #state{leaving = Leaving} = State) when Count =:= 0; Leaving >= ?LEAVING_MAX ->
+    State;
 make_room(Count, #state{leaving = Leaving} = State) ->
-    case Count > 0 andalso Leaving < ?LEAVING_MAX andalso ets:first(?MODULE) of
+    case ets:first(?MODULE) of
         {_, Relay} = Key ->
             true = ets:delete(?MODULE, Key),
             Relay ! {?TAG, make_room},
             ok = log_once(),
             make_room(Count - 1, State#state{leaving = Leaving + 1});
-        _ ->
+        '$end_of_table' ->
             State
     end.
 
