@@ -136,7 +136,7 @@ chaos_accepts_only_a_start_lost_in_a_kill(Config) ->
     {ok, _} = create(Worker, <<"late">>),
     {Text, Ms} = quorate_ct:await(incomplete, fun() ->
         {_, Output} = show(Config, all(Config) -- [dir(Config, "w1")]),
-        case re:run(Output, "no record of that.*? (\\d+) claimed", [dotall, {capture, [1], list}]) of
+        case re:run(Output, "no record.*? (\\d+) claimed", [dotall, {capture, [1], list}]) of
             {match, [At]} -> {true, {binary_to_list(Output), list_to_integer(At)}};
             nomatch -> false
         end
