@@ -208,7 +208,7 @@ try_control tree_temporary_crash 's/^event({crashed, _,/event({crashed, child, [
 try_control tree_linked_crash 's/^event({crashed, _,/event({crashed, linked, []}, _, S) -> S; &/' \
     a_linked_crash_rolls_back
 try_control tree_hung_call \
-    's/^        {error, Reason} when IsSaved ->/{error, timeout} when IsSaved -> {N, Ended} = members(Phase), emit({reply, Call, Result}, State#control{phase = group(N - 1, Ended)}); &/' \
+    's/^        {error, Reason} when IsSaved, .*/{error, timeout} when IsSaved, not Call#call.is_deferred -> {N, Ended} = members(Phase), emit({reply, Call, Result}, State#control{phase = group(N - 1, Ended)}); &/' \
     a_hung_call_rolls_back
 try_control tree_call_during_snapshot 's/element(1, Phase) =:= open ->/element(1, Phase) =\/= writing ->/' \
     a_reply_follows_its_snapshot

@@ -4,7 +4,7 @@
 %% spawned, the server of the module `timer', sockets and native resources.
 -module(quorate_tree_runtime).
 
--export([spawned/1, is_task_supervisor/0, is_registry/1, callers/1]).
+-export([spawned/1, is_task_supervisor/0, is_registry/1, callers/1, in_dictionary/2]).
 -export([send_interval/3, cancel_timer/2]).
 -export([is_resource/1, socket/1, monitor_socket/1, tls_sockets/0, closed_port/0]).
 
@@ -39,8 +39,19 @@ is_registry(Link) ->
 %% @doc Returns the processes for which a local task works.
 -spec callers(pid()) -> [term()].
 callers(Pid) ->
-    [Caller || {_, Dictionary} <- [process_info(Pid, dictionary)],
-               {'$callers', Callers} <- Dictionary, length(Callers) > 0, Caller <- Callers].
+    case in_dictionary('$callers', Pid) of
+        Callers when length(Callers) > 0 -> Callers;
+        _ -> []
+    end.
+
+-spec in_dictionary(Key :: atom(), Process :: term()) -> term() | undefined.
+in_dictionary(Key, Pid) when is_pid(Pid), node(Pid) =:= node() ->
+    case process_info(Pid, dictionary) of
+        {_, Dictionary} -> proplists:get_value(Key, Dictionary);
+        undefined -> undefined
+    end;
+in_dictionary(_, _) ->
+    undefined.
 
 %% The module `timer'
 

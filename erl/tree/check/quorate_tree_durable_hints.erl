@@ -12,8 +12,11 @@ add(#{hints := Hints} = Report, Children, Entries) ->
     Work = [Each#{path => Path, module => Module}
             || #{path := Path, module := Module, pid := Pid, type := worker} <- Children,
                node(Pid) =:= node(), Each <- quorate_tree_work_log:of_server(Pid) ++ replies(Pid)],
+    Recovers = [Path || #{path := Path, pid := Pid} <- Children,
+                        quorate_tree_after_start:is_used(Pid)],
     OfWork = [quorate_tree_report:problem(Path, Module, Hint)
-              || #{path := Path, module := Module} = Each <- Work, Hint <- hints(Each)],
+              || #{path := Path, module := Module} = Each <- Work,
+                 not lists:member(Path, Recovers), Hint <- hints(Each)],
     OfInit = [quorate_tree_report:problem(Path, Module, Hint)
               || {Path, #{module := Module} = Entry} <- Entries,
                  Hint <- ended_timers(Entry) ++ loops(Entry)],
@@ -28,9 +31,8 @@ replies(Pid) ->
     end.
 
 hints(#{type := reply}) -> [];
-hints(#{told := after_start}) -> [];
 hints(#{type := Type, told := signal}) -> [{work_signaled, [Type]}];
-hints(#{type := Type, told := nobody}) -> [{work_untold, [Type]}].
+hints(#{type := Type}) -> [{work_untold, [Type]}].
 
 loops(Entry) ->
     [{spawned_data, []} || {work, _, _, Packed} <- quorate_tree_waits_stored:items(Entry),

@@ -136,7 +136,6 @@ is_own(_) ->
 -spec is_own(term(), quorate_tree_spec:options()) -> boolean().
 is_own(Pid, #{durable := true}) when is_pid(Pid) ->
     is_own(Pid) orelse is_own(quorate_tree_work_table:owner(Pid))
-        orelse node(Pid) =:= node()
-               andalso lists:any(fun is_own/1, quorate_tree_runtime:callers(Pid));
+        orelse lists:any(fun is_own/1, quorate_tree_runtime:callers(Pid));
 is_own(Pid, _) ->
     is_own(Pid).

@@ -40,7 +40,10 @@ event(_, _, _) ->
 -spec was_read(quorate_tree_process:reading(), Wrapper :: pid(), atomics:atomics_ref()) -> ok.
 was_read(Reading, Wrapper, Stamps) ->
     _ = erase(?HAS_TOLD),
-    Work = [Each || #{waits := #{work := All}} <- [Reading], Each <- maps:to_list(All)],
+    Work = case Reading of
+               #{waits := #{work := All}} -> maps:to_list(All);
+               #{} -> []
+           end,
     New = case put(?WORK, Work) of
               undefined -> Work;
               Told -> Work -- Told

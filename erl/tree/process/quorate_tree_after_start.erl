@@ -4,7 +4,7 @@
 %% server until it is *released*: during its restore, or once it is known to get no saved state.
 -module(quorate_tree_after_start).
 
--export([request/2, is_waiting/0, told/1, release/0, release_all/1, note_start/1]).
+-export([request/2, is_waiting/0, is_used/1, told/1, release/0, release_all/1, note_start/1]).
 
 -include("../quorate_tree.hrl").
 
@@ -37,6 +37,9 @@ request(Message, {HasHook, Attach}) ->
 
 -spec is_waiting() -> boolean().
 is_waiting() -> is_list(get(?KEY)).
+
+-spec is_used(Released :: pid()) -> boolean().
+is_used(Pid) -> status(Pid) =:= sent.
 
 %% @doc Returns how the calling server learns of interrupted work.
 -spec told(GetsSignal :: boolean()) -> signal | after_start | nobody.
@@ -96,8 +99,4 @@ is_new_child([Ancestor | Above]) ->
 is_new_child([]) ->
     false.
 
-status(Pid) ->
-    case is_pid(Pid) andalso node(Pid) =:= node() andalso process_info(Pid, dictionary) of
-        {_, Dictionary} -> proplists:get_value(?KEY, Dictionary);
-        _ -> undefined
-    end.
+status(Pid) -> quorate_tree_runtime:in_dictionary(?KEY, Pid).

@@ -23,8 +23,10 @@ event(_) ->
 
 -spec of_server(pid()) -> [#{type := quorate_tree_work:type(), name := binary(), told := atom()}].
 of_server(Pid) ->
-    [Report || {_, Dictionary} <- [process_info(Pid, dictionary)],
-               {?KEY, {_, Reports}} <- Dictionary, Report <- Reports].
+    case quorate_tree_runtime:in_dictionary(?KEY, Pid) of
+        {_, Reports} -> Reports;
+        undefined -> []
+    end.
 
 %% Internals
 

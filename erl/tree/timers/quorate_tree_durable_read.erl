@@ -64,11 +64,10 @@ item({Place, #wait{detail = {Kind, Values}}}, _) ->
 
 %% A process with a name is a service.
 is_member({_, #wait{how = How, to = Pid}}) when ?IS_MONITOR(How), is_pid(Pid) ->
-    case node(Pid) =:= node() andalso process_info(Pid, [group_leader, registered_name]) of
-        false -> true;
-        [{_, Leader}, {_, []}] -> Leader =/= group_leader();
-        _ -> false
-    end;
+    node(Pid) =/= node() orelse case process_info(Pid, [group_leader, registered_name]) of
+                                    [{_, Leader}, {_, []}] -> Leader =/= group_leader();
+                                    _ -> false
+                                end;
 is_member(_) ->
     false.
 

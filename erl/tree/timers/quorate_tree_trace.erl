@@ -59,7 +59,7 @@ patterns() ->
      || {Module, Name} <- ?CALLS, code:ensure_loaded(Module) =:= {module, Module},
         Arity <- lists:seq(1, 4), erlang:function_exported(Module, Name, Arity)]
         ++ [{{?TASK_SUPERVISOR, Name, Arity}, [{'_', [], [{message, false}, {return_trace}]}]}
-            || {module, _} <- [code:ensure_loaded(?TASK_SUPERVISOR)], Name <- ?TASKS,
+            || Name <- ?TASKS, code:ensure_loaded(?TASK_SUPERVISOR) =:= {module, ?TASK_SUPERVISOR},
                Arity <- lists:seq(2, 5), erlang:function_exported(?TASK_SUPERVISOR, Name, Arity)]
         ++ [{{erlang, monitor, 2}, [{[Type, '_'], [], Call} || Type <- [process, port]]},
             {{erlang, spawn_opt, 4}, [{['_', '_', '_', '$1'], [], SpawnOptions}]},

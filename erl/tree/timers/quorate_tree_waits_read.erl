@@ -106,16 +106,22 @@ is_durable() -> (get(?KEY))#known.durable =/= false.
 %% @doc `resting': the reading counts only if the mailbox is empty. `unused': nothing is carried.
 -spec read(frozen | resting | unused, FirstMonitors :: [term()]) -> reading().
 read(Mode, FirstMonitors) ->
-    {#known{waits = Seen, ended = Ended} = Known, #events{loop = Loop}} = update(),
+    {#known{waits = Seen} = Known, #events{loop = Loop}} = update(),
     Timeouts = case Mode of
                    unused -> [];
                    _ -> quorate_tree_timeout:read(Loop, Seen)
                end,
-    case Known#known.durable =:= false andalso process_info(self(), [monitors, links]) of
-        false ->
-            Waits = quorate_tree_members:take(Seen, map_get(made, Known#known.durable)),
+    case Known#known.durable of
+        #{made := OfInit} ->
+            Waits = quorate_tree_members:take(Seen, OfInit),
             Prepared = quorate_tree_durable_read:prepare(Known#known{waits = Waits}),
             read(Mode, FirstMonitors, Timeouts, Prepared);
+        false ->
+            read_if_any(Mode, FirstMonitors, Timeouts, Known)
+    end.
+
+read_if_any(Mode, FirstMonitors, Timeouts, #known{waits = Seen, ended = Ended} = Known) ->
+    case process_info(self(), [monitors, links]) of
         %% Most servers wait for nothing, and each saved call reads one.
         [{_, []}, {_, Links}] when Mode =/= frozen, Seen =:= #{}, Ended =:= [], Timeouts =:= [] ->
             ok = keep(Known),
@@ -243,7 +249,12 @@ drop(Count) ->
     {Saved, Late} = lists:split(min(Count, length(Mail)), Mail),
     _ = [receive Message -> ok after 0 -> ok end || Message <- Saved],
     Ticks = [Tick || is_durable(), #wait{detail = #interval{message = Tick}} <- maps:values(Waits)],
-    length([Message || Message <- Late, not lists:member(Message, Ticks)]).
+    length([Message || Message <- Late, not lists:member(Message, Ticks),
+                       not (is_durable() andalso is_socket_data(Message))]).
+
+%% The restore reports that socket.
+is_socket_data({Protocol, _, _}) -> Protocol =:= tcp orelse Protocol =:= ssl;
+is_socket_data(_) -> false.
 
 %% @doc Returns whether the calling process has set this timer for itself.
 -spec is_own(#wait{}) -> boolean().

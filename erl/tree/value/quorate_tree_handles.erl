@@ -193,11 +193,14 @@ made(_) -> [].
 name(Handle, _, _, {_, _, Names}) when is_map_key(Handle, Names) ->
     {ok, map_get(Handle, Names)};
 name(Handle, Place, Before, {_, Proc, #{durable := _} = Names} = Context) ->
-    case is_work(Handle, Proc, Names) orelse by_type(Handle, Place, Before, Context) of
+    case is_work(Handle, Proc, Names) of
         true -> {ok, {work, vm()}};
-        {ok, {made, _, _}} when is_atom(Proc#proc.rule) -> {ok, own}; % not by its place
-        {ok, Name} -> {ok, Name};
-        {error, Type} -> if_durable(Type, Handle, Proc)
+        false ->
+            case by_type(Handle, Place, Before, Context) of
+                {ok, {made, _, _}} when is_atom(Proc#proc.rule) -> {ok, own}; % not by its place
+                {ok, Name} -> {ok, Name};
+                {error, Type} -> if_durable(Type, Handle, Proc)
+            end
     end;
 name(Handle, Place, Before, Context) ->
     by_type(Handle, Place, Before, Context).
@@ -232,9 +235,9 @@ if_durable(pid, Pid, #proc{pid = Holder}) when node(Pid) =:= node() ->
         false -> {error, pid}
     end;
 if_durable(reference, Ref, _) ->
-    case quorate_tree_runtime:is_resource(Ref) andalso quorate_tree_runtime:socket(Ref) of
-        false -> {ok, own};
-        none -> {error, resource};
+    case {quorate_tree_runtime:is_resource(Ref), quorate_tree_runtime:socket(Ref)} of
+        {false, _} -> {ok, own};
+        {true, none} -> {error, resource};
         _ -> {ok, {work, vm()}}
     end;
 %% The loss of that timer is reported already.

@@ -121,7 +121,7 @@ active(#control{active = Active}) -> Active.
 -spec unsaved(control()) -> done().
 unsaved(#control{phase = Phase, answered = Answered, active = Active}) ->
     [{Call, Result} || {Ref, Result} <- Answered, #{Ref := Call} <- [Active]]
-        ++ [Each || {_, _, Done} <- [Phase], Each <- Done].
+        ++ case Phase of {_, _, Done} -> Done; _ -> [] end.
 
 %% @doc Returns whether a relayed message would overtake one that may have the same sender.
 -spec is_behind(#call{}, control()) -> boolean().

@@ -32,9 +32,9 @@ event({_, Parent, spawn, Pid, Call, Now}) ->
         {task, none} ->
             add(Pid, Parent, Now, task);
         {{Module, Name}, none} ->
-            case quorate_tree_events:caller({Module, Name, 0}) of
-                user -> add(Pid, Parent, Now, {Module, Name});
-                _ -> ok
+            case atom_to_binary(Module) of
+                <<"quorate_", _/binary>> -> ok;
+                _ -> add(Pid, Parent, Now, {Module, Name})
             end;
         _ ->
             ok
