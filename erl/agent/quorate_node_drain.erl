@@ -16,6 +16,9 @@
 %% sandboxes. On a node that stops, no job begins. If no callee would get a next owner, step 1 also
 %% waits for that work, as long as no final checkpoint and no handover needs the time.
 %%
+%% The same holds for trees with running work. But if no callee would get a next owner, step 1 always
+%% waits for them, since they may call sandboxes that they have to be saved with.
+%%
 %% Stopping a sandbox costs more than saving it, and a kill can replace it. So while the handovers
 %% are too slow for the time that is left, sandboxes are only saved, and stay suspended until all
 %% others have had their turn.
@@ -52,14 +55,19 @@ run(Agent, Entries, Limits) ->
     IsHeld = quorate_hold:await(),
     _ = IsHeld orelse await_current_work(Entries, quorate_pacer:patience(0, Limits) + ?QUICK_MS,
                                          quorate_pacer:patience(33, Limits)),
+    Working = case IsHeld of
+                  true -> [];
+                  false -> watch_trees(Deadlines)
+              end,
     Marks = maps:from_list([{Id, Mark} || not IsHeld, Id <- quorate_task_table:ids(),
                                           Mark <- quorate_task_table:mark([Id])]),
-    Rest = case map_size(Marks) > 0 andalso waits_first(Entries) of
-               true ->
-                   ok = quorate_task_wait:await(maps:values(Marks), Deadlines),
-                   quorate_pacer:rest(Limits);
-               false ->
-                   Limits
+    Rest = case awaited_first(Marks, Working, Entries) of
+               [] ->
+                   Limits;
+               Awaited ->
+                   Wait = fun() -> quorate_task_wait:await(Awaited, Deadlines) end,
+                   ok = with_checkpoints(Wait, Entries),
+                   quorate_pacer:rest(Limits)
            end,
     Agent ! {drain, self(), stop_accepting},
     Current = receive {accepts_none, All} -> All end,
@@ -81,6 +89,18 @@ deadlines(Waiting, Limits) ->
         true -> {TasksUntil, quorate_pacer:jobs_until(NeedMs, Limits)};
         false -> {TasksUntil, TasksUntil}
     end.
+
+%% Returns the ids of the trees with work. If there is no time to wait, none is asked.
+watch_trees({TasksUntil, JobsUntil}) ->
+    Until = max(TasksUntil, min(JobsUntil, quorate_deadline:in(?ASK_MS))),
+    Found = quorate_tree_tasks:find(quorate_tree_tasks:trees(), Until),
+    lists:foreach(fun quorate_tree_tasks:watch/1, Found),
+    [Id || {{Id, _}, _} <- Found].
+
+awaited_first(Marks, [], Entries) ->
+    [Mark || map_size(Marks) > 0, waits_first(Entries), Mark <- maps:values(Marks)];
+awaited_first(Marks, Trees, _) ->
+    [Mark || is_last_worker(), Mark <- maps:values(maps:with(Trees, Marks))].
 
 waits_first(Entries) ->
     not lists:any(fun(#{id := Id}) -> quorate_node_table:is_unsaved(Id) end, Entries)
@@ -158,12 +178,16 @@ await_current_work(Entries, Quick, Until) ->
         ok ->
             ok;
         timeout ->
-            Early = [spawn(fun() -> lists:foreach(fun checkpoint/1, Share) end)
-                     || Share <- shares([Sandbox || #{id := Id, sandbox := Sandbox} <- Entries,
-                                                    quorate_node_table:is_unsaved(Id)])],
-            _ = quorate_handover:await_current_work(children(Entries), Until),
-            lists:foreach(fun(Pid) -> true = exit(Pid, kill) end, Early)
+            Wait = fun() -> quorate_handover:await_current_work(children(Entries), Until) end,
+            with_checkpoints(Wait, Entries)
     end.
+
+with_checkpoints(Wait, Entries) ->
+    Early = [spawn(fun() -> lists:foreach(fun checkpoint/1, Share) end)
+             || Share <- shares([Sandbox || #{id := Id, sandbox := Sandbox} <- Entries,
+                                            quorate_node_table:is_unsaved(Id)])],
+    _ = Wait(),
+    lists:foreach(fun(Pid) -> true = exit(Pid, kill) end, Early).
 
 shares(Sandboxes) ->
     maps:values(maps:groups_from_list(fun(Pid) -> erlang:phash2(Pid, ?EARLY_COUNT) end, Sandboxes)).

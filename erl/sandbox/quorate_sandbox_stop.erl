@@ -39,7 +39,25 @@ stop_gracefully(Purpose, Until, End, #state{id = Id, leader = Leader} = State) -
     end.
 
 -spec move_now(purpose(), quorate_task_wait:cause(), atom(), #state{}) -> result().
-move_now(Purpose, Cause, End, #state{id = Id} = State) ->
+move_now(Purpose, Cause, End, #state{id = Id, pid = Pid} = State) ->
+    case is_pid(Pid) andalso quorate_node_table:is_tree(Id) of
+        true -> move_tree(Purpose, Cause, End, State);
+        false -> move_after_tasks(Purpose, Cause, End, State)
+    end.
+
+%% The agent has hidden the tree from its callers, since it didn't know of the work.
+move_tree(Purpose, Cause, End, #state{id = Id, pid = Pid, leader = Leader, mode = Mode} = State) ->
+    case quorate_task_wait:watch_tree({Id, Pid}, Purpose, Cause) of
+        leave ->
+            leave(Purpose, End, State);
+        stay ->
+            stay(not_saved, State);
+        wait ->
+            ok = quorate_node_table:put_child(Id, Leader, Pid, Mode),
+            move_after_tasks(Purpose, Cause, End, State)
+    end.
+
+move_after_tasks(Purpose, Cause, End, #state{id = Id} = State) ->
     case quorate_node_table:child(Id) of
         error -> leave(Purpose, End, State);
         _ -> continue_move(Purpose, quorate_task_wait:begin_move(Id, Cause), End, State)
@@ -80,9 +98,13 @@ leave(Given, End, #state{id = Id, leader = Leader} = State) ->
 
 %% The final checkpoint of a tree has just shown whether it would lose something.
 may_leave(Purpose, #state{id = Id, epoch = Epoch, options = Options} = State) ->
+    HasWork = quorate_node_table:flag(Id, is_durable) andalso quorate_node_table:flag(Id, has_work),
     case {Purpose, quorate_node_table:tree(Id)} of
         {move, _} ->
             ok;
+        _ when HasWork ->
+            _ = quorate_node_table:swap_idle(Id, false),
+            {stay, State};
         {_, not_carried} ->
             {stay, complain({not_carried, Purpose}, State)};
         {sleep, carried} ->
@@ -218,6 +240,7 @@ change_child(#{start := {quorate_tree, _, [_, Given]}} = Child, #state{id = Id, 
     State = Before#state{child = quorate_spec:adapt(Child, Pid)},
     case {quorate_node_table:is_tree(Id), quorate_tree_spec:options(Given)} of
         {true, {ok, Options}} ->
+            ok = quorate_node_table:put_flag(Id, is_durable, quorate_tree_spec:is_durable(Options)),
             Pid ! {'$quorate_tree', {restart, maps:with([restart, is_untyped], Child)}},
             Pid ! {'$quorate_tree', {options, Options}},
             {noreply, State};

@@ -2,9 +2,10 @@
 %% @private
 %% @doc Gives the running tasks and jobs of servers time to finish before a graceful stop. The
 %% servers answer calls during the wait, begin no job, and cancel what is left when they stop.
+%% {@link quorate_tree_tasks} makes the work of trees look the same.
 -module(quorate_task_wait).
 
--export([begin_move/2, before_move/2, await/2, is_stopping/1]).
+-export([watch_tree/3, begin_move/2, before_move/2, await/2, is_stopping/1]).
 
 -export_type([cause/0, wait/0]).
 
@@ -21,7 +22,23 @@
 %% Bridges the time between two moves of a drain.
 -define(DRAIN_GAP_MS, 2000).
 -define(ASK_MS, 500).
+-define(TREES_MS, 2000).
 -define(LOOK_MS, 10).
+
+%% @doc Asks a tree that is about to move or to sleep for its work. After `wait', that work counts
+%% for {@link begin_move/2}. A tree that isn't durable waits only in a drain or a deployment.
+%% Rebalancing and `sleep_after' try again later instead.
+-spec watch_tree({quorate:id(), Wrapper :: pid()}, move | rebalancing | sleep, cause()) ->
+          leave | wait | stay.
+watch_tree({Id, _} = Tree, Purpose, Cause) ->
+    IsDurable = quorate_node_table:flag(Id, is_durable),
+    Asked = [Tree || IsDurable orelse Purpose =:= move],
+    case {quorate_tree_tasks:find(Asked, quorate_deadline:in(?TREES_MS)), Purpose} of
+        {[], _} -> leave;
+        {_, rebalancing} -> stay;
+        {[Found], sleep} -> watch(Found, false, not quorate_node_table:swap_idle(Id, false), stay);
+        {[Found], _} -> watch(Found, is_draining(), IsDurable orelse Cause =:= deployment, leave)
+    end.
 
 %% @doc Begins the wait of a server that is about to move or to sleep. A drain moves only a few
 %% servers at a time, so the time of all tasks begins with its first wait.
@@ -71,6 +88,26 @@ is_stopping(Id) ->
         orelse quorate_task_table:wait(drain) =/= none.
 
 %% Internals
+
+watch(Found, _IsDraining = true, _, _) ->
+    lists:foreach(fun quorate_tree_tasks:watch/1, [Found | other_trees()]),
+    wait;
+watch(Found, false, _Waits = true, _) ->
+    ok = quorate_tree_tasks:watch(Found),
+    wait;
+watch(_, false, false, Otherwise) ->
+    Otherwise.
+
+%% The first tree that waits in a drain starts the time of all others.
+other_trees() ->
+    case quorate_task_table:wait(trees) of
+        none ->
+            Until = jobs_until(),
+            ok = quorate_task_table:put_wait(trees, Until, Until),
+            quorate_tree_tasks:find(quorate_tree_tasks:trees(), quorate_deadline:in(?TREES_MS));
+        _ ->
+            []
+    end.
 
 jobs_until() ->
     Ms = quorate_leaving:left_ms() - quorate_leaving:reserve_ms() - ?HANDOVER_MS,

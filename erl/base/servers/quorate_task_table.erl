@@ -6,7 +6,7 @@
 -compile({no_auto_import, [put/2]}).
 
 -export([new/0, put/2, has_tasks/1, ids/0, mark/1, grant/1, granted/1]).
--export([put_names/2, names/1]).
+-export([put_names/2, names/1, owner/1]).
 -export([expect_job/1, has_jobs/1, is_busy/2, put_wait/3, wait/1]).
 
 -export_type([tasks/0, mark/0, deadlines/0]).
@@ -18,7 +18,7 @@
 -opaque mark() :: {quorate:id(), pid(), Newest :: non_neg_integer()}.
 
 -record(row, {id :: quorate:id(),
-              pid :: pid(), % the server, or its proxy
+              pid :: pid(), % the server, its proxy, or the watcher of a tree (quorate_tree_tasks)
               oldest :: non_neg_integer(),
               newest :: non_neg_integer(),
               has_jobs :: boolean(),
@@ -79,6 +79,14 @@ names(Id) ->
         Rows -> [{Name, Since} || #row{names = Names} <- Rows, {_, Name, Since} <- Names]
     end.
 
+%% @doc Returns the process that has set the tasks of this id.
+-spec owner(quorate:id()) -> {ok, pid()} | error.
+owner(Id) ->
+    case rows(Id) of
+        [#row{pid = Pid}] -> {ok, Pid};
+        [] -> error
+    end.
+
 -spec has_tasks(quorate:id()) -> boolean().
 has_tasks(Id) -> rows(Id) =/= [].
 
@@ -117,14 +125,14 @@ granted(Id) ->
     end.
 
 %% @doc Notes that the whole node waits for its jobs until a deadline. That lasts while a process is
-%% alive, or until a time.
--spec put_wait(stop | drain, Until :: integer(), Lasts :: pid() | integer()) -> ok.
+%% alive, or until a time. `trees': a drain has asked all trees for their work.
+-spec put_wait(stop | drain | trees, Until :: integer(), Lasts :: pid() | integer()) -> ok.
 put_wait(Why, Until, Lasts) ->
     true = ets:insert(?WAITS, {Why, Until, Lasts}),
     ok.
 
 %% @doc Returns the deadline of {@link put_wait/3}, while that lasts.
--spec wait(stop | drain) -> integer() | none.
+-spec wait(stop | drain | trees) -> integer() | none.
 wait(Why) ->
     case [Until || {_, Until, Lasts} <- ets:lookup(?WAITS, Why), lasts(Lasts)] of
         [Until] -> Until;

@@ -115,7 +115,7 @@ occupy(Kind) ->
     end),
     receive {Pid, _} -> Pid end.
 
-%% To stop all of these trees takes over twice the time that the node has, but saving them is quick.
+%% To stop all of these trees takes longer than the node has, but saving them is quick.
 a_late_stop_saves_first(Config) ->
     Count = 200,
     Stopping = worker("w1", Config),
