@@ -97,6 +97,22 @@ defmodule Quorate.TreeSupervisorTest do
     assert [{"7", ^room, _, _}] = DynamicSupervisor.which_children(Rooms)
   end
 
+  test "isolated children, whose key is in a later argument" do
+    start_supervised!({Registry, keys: :unique, name: Topics, prefix: "topic:"})
+    key = fn _, _, _, [name: {:via, _, {_, key}}] -> key end
+    options = [registry: Topics, key: key, isolation: [priority: :normal], timeout: 30_000]
+    start_supervised!({DynamicSupervisor, [name: Chats] ++ options})
+    agent = &{Agent, :start_link, [Kernel, :abs, [&1], [name: {:via, Registry, {Topics, 7}}]]}
+
+    assert {:error, _} = DynamicSupervisor.start_child(Chats, agent.("no number"))
+    assert DynamicSupervisor.child_ids(Chats) == []
+    {:ok, pid} = DynamicSupervisor.start_child(Chats, agent.(1))
+    assert DynamicSupervisor.start_child(Chats, agent.(1)) == {:error, {:already_started, pid}}
+    :ok = Agent.update(pid, Kernel, :+, [1], 30_000)
+    crash!(Chats, 7)
+    assert Agent.get(pid, Kernel, :abs, [], 30_000) == 2
+  end
+
   test "mistakes name their remedy" do
     assert_raise ArgumentError, ~r/prefix: .* before this supervisor/, fn ->
       DynamicSupervisor.start_link(name: Chats, registry: Topics)
@@ -126,7 +142,7 @@ defmodule Quorate.TreeSupervisorTest do
   end
 
   test "crash! restarts a tree with its saved state, without terminate" do
-    {:ok, pid} = open(7, tree: [save_calls: true])
+    {:ok, pid} = open(7)
     :ok = Room.run(pid, {:put, self()})
     before = Room.run(pid, &self/0)
     crash!(Rooms, 7)
