@@ -2,25 +2,30 @@
 defmodule Game do
   @moduledoc "The lobby. Players take turns to remove up to three matches; the last match wins."
 
+  alias Quorate.Supervisor, as: DynamicSupervisor
   alias Quorate.Tree.Registry
 
-  def open(room, options \\ []) do
-    Quorate.ensure_sandbox("room:" <> room, {Game.Room, {room, options}}, tree: [save_calls: true])
+  def children do
+    [
+      {Registry, keys: :unique, name: Game.Names, prefix: "room:", sandbox_id: &elem(&1, 0)},
+      {DynamicSupervisor,
+       name: Game.Rooms, registry: Game.Names, key: &{elem(&1, 0), :room}, tree: [durable: true]}
+    ]
   end
 
-  def close(room), do: Quorate.stop_sandbox("room:" <> room)
+  def open(room, options \\ []),
+    do: DynamicSupervisor.start_child(Game.Rooms, {Game.Room, {room, options}})
 
-  def rooms,
-    do:
-      for(
-        %{id: "room:" <> room} <- Quorate.sandboxes(prefix: "room:", consistency: :linearizable),
-        do: room
-      )
+  def close(room) do
+    case Registry.lookup(Game.Names, {room, :room}) do
+      [{pid, _}] -> DynamicSupervisor.terminate_child(Game.Rooms, pid)
+      [] -> {:error, :not_found}
+    end
+  end
+
+  def rooms, do: DynamicSupervisor.child_ids(Game.Rooms)
 
   def open?(room), do: Registry.lookup(Game.Names, {room, :table}) != []
 
   def name(room, part), do: {:via, Registry, {Game.Names, {room, part}}}
-
-  def registry,
-    do: {Registry, keys: :unique, name: Game.Names, sandbox_id: &("room:" <> elem(&1, 0))}
 end

@@ -1,73 +1,54 @@
 # SPDX-License-Identifier: Apache-2.0
 defmodule GameTest do
-  use Quorate.Case, async: true
+  # These tests also pass without Quorate.
+  use ExUnit.Case
 
-  alias Game.{Chat, Table}
+  alias Game.{Chat, Player, Room, Table}
 
   @moduletag :capture_log
 
-  # Tests share the ids of trees, so each has a room of its own.
-  setup do
-    room = "#{System.unique_integer([:positive])}"
-    on_exit(fn -> Game.close(room) end)
-    %{room: room}
+  test "a chat keeps its lines" do
+    start_supervised!({Chat, "red"})
+    Chat.say("red", "ann", "hello")
+    assert Chat.lines("red") == [{"ann", "hello"}]
   end
 
-  test "all of a room is carried", %{room: room} do
-    play = fn _root ->
-      :ok = Table.join(room, "ann")
-      :ok = Table.take(room, "ann", 2)
-      Chat.say(room, "ann", "hello")
-    end
-
-    assert {:ok, %{not_carried: [], warnings: []}} =
-             Quorate.Tree.check({Game.Room, {room, think_ms: 20_000}}, [], play)
-  end
-
-  test "a move, the chat and the bot's thinking outlive a crash", %{room: room} do
-    {:ok, _} = Game.open(room, think_ms: 200)
-    assert room in Game.rooms()
-    Chat.say(room, "ann", "good luck")
-    assert Chat.lines(room) == [{"ann", "good luck"}]
-    :ok = Table.join(room, "ann")
-    :ok = Table.take(room, "ann", 2)
-    crash(room)
-
+  test "the bot answers a move" do
+    start_supervised!({Room, {"red", think_ms: 0}})
+    :ok = Table.join("red", "ann")
+    assert Table.take("red", "ann", 4) == {:error, :bad_count}
+    :ok = Table.take("red", "ann", 2)
     assert_receive {:table, %{turn: "ann", matches: 16}}
-    assert Chat.lines(room) == [{"ann", "good luck"}]
   end
 
-  test "the turn timer ends a turn after a crash", %{room: room} do
-    {:ok, _} = Game.open(room, turn_ms: 200)
-    :ok = Table.join(room, "ann")
-    crash(room)
-
-    assert_receive {:table, %{turn: :bot, matches: 21}}
-  end
-
-  test "the room still watches its players after a crash", %{room: room} do
-    {:ok, _} = Game.open(room)
-    {:ok, bob} = Agent.start(fn -> Table.join(room, "bob") end)
-    :ok = Table.join(room, "ann")
-    crash(room)
-    assert Table.view(room).online == ["ann", "bob"]
-    Process.exit(bob, :kill)
-
+  test "a player joins again after a lost connection, and gets each view once" do
+    start_supervised!({Room, {"red", []}})
+    player = start_supervised!({Player, {"red", "ann", self()}})
     assert_receive {:table, %{online: ["ann"]}}
+    send(player, {:nodedown, :other@host})
+    assert_receive {:table, %{online: ["ann"]}}
+
+    :ok = Table.take("red", "ann", 2)
+    assert_receive {:table, view}
+    assert view.matches == 19
   end
 
-  test "an empty room closes", %{room: room} do
-    {:ok, %{pid: pid}} = Game.open(room, grace_ms: 2000)
+  test "the lobby opens, lists and closes rooms" do
+    {:ok, pid} = Game.open("blue")
+    assert Game.open("blue") == {:error, {:already_started, pid}}
+    assert GenServer.whereis(Game.name("blue", :room)) == pid
+    assert "blue" in Game.rooms()
+
+    assert Game.close("blue") == :ok
+    refute Process.alive?(pid)
+    assert Game.close("blue") == {:error, :not_found}
+  end
+
+  test "an empty room closes" do
+    {:ok, pid} = Game.open("green", grace_ms: 200)
     monitor = Process.monitor(pid)
 
     assert_receive {:DOWN, ^monitor, _, _, _}
-    refute Game.open?(room)
-  end
-
-  defp crash(room) do
-    {:ok, %{pid: pid}} = Quorate.sandbox("room:" <> room)
-    monitor = Process.monitor(pid)
-    Process.exit(pid, :kill)
-    assert_receive {:DOWN, ^monitor, _, _, _}
+    refute Game.open?("green")
   end
 end

@@ -4,5 +4,5 @@ defmodule Game.Application do
   use Application
 
   @impl true
-  def start(_type, _args), do: Supervisor.start_link([Game.registry()], strategy: :one_for_one)
+  def start(_type, _args), do: Supervisor.start_link(Game.children(), strategy: :one_for_one)
 end

@@ -5,8 +5,10 @@ defmodule Game.Room do
 
   @defaults %{matches: 21, turn_ms: 30_000, think_ms: 1000, grace_ms: 60_000}
 
-  def start_link({room, options}),
-    do: Supervisor.start_link(__MODULE__, Enum.into([room: room] ++ options, @defaults))
+  def start_link({room, options}) do
+    rules = Enum.into([room: room] ++ options, @defaults)
+    Supervisor.start_link(__MODULE__, rules, name: Game.name(room, :room))
+  end
 
   @impl true
   def init(rules) do

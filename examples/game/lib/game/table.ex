@@ -4,7 +4,7 @@ defmodule Game.Table do
   use GenServer
 
   def start_link(rules), do: GenServer.start_link(__MODULE__, rules, name: name(rules.room))
-  def join(room, player), do: GenServer.call(name(room), {:join, player})
+  def join(room, player), do: GenServer.call(name(room), {:join, player}, 15_000)
   def take(room, player, count), do: GenServer.call(name(room), {:take, player, count})
   def view(room), do: GenServer.call(name(room), :view)
 
@@ -76,7 +76,8 @@ defmodule Game.Table do
   end
 
   defp publish(table) do
-    for {_, {_, pid}} <- table.online, do: send(pid, {:table, to_view(table)})
+    pids = for {_, {_, pid}} <- table.online, uniq: true, do: pid
+    for pid <- pids, do: send(pid, {:table, to_view(table)})
     table
   end
 
