@@ -16,8 +16,8 @@
 %% sandboxes. On a node that stops, no job begins. If no callee would get a next owner, step 1 also
 %% waits for that work, as long as no final checkpoint and no handover needs the time.
 %%
-%% The same holds for trees with running work. But if no callee would get a next owner, step 1 always
-%% waits for them, since they may call sandboxes that they have to be saved with.
+%% The same holds for trees with running work. But if no callee would get a next owner, step 1
+%% always waits for them, since they may call sandboxes that they have to be saved with.
 %%
 %% Stopping a sandbox costs more than saving it, and a kill can replace it. So while the handovers
 %% are too slow for the time that is left, sandboxes are only saved, and stay suspended until all

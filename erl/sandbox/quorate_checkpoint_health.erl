@@ -20,9 +20,11 @@ new() ->
 
 %% @doc Forgets the problems of a sandbox with new options, and notes whether Quorate saves it.
 -spec configured(quorate:id(), IsAutomatic :: boolean()) -> ok.
-configured(Id, IsAutomatic) ->
+configured(Id, false) ->
+    forget(Id);
+configured(Id, true) ->
     ok = forget(Id),
-    true = ets:insert(?AUTOMATIC, [{Id} || IsAutomatic]),
+    true = ets:insert(?AUTOMATIC, {Id}),
     ok.
 
 %% @doc Returns how many sandboxes need a final checkpoint when this node stops.

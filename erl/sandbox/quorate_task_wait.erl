@@ -32,7 +32,10 @@
           leave | wait | stay.
 watch_tree({Id, _} = Tree, Purpose, Cause) ->
     IsDurable = quorate_node_table:flag(Id, is_durable),
-    Asked = [Tree || IsDurable orelse Purpose =:= move],
+    Asked = case IsDurable orelse Purpose =:= move of
+                true -> [Tree];
+                false -> []
+            end,
     case {quorate_tree_tasks:find(Asked, quorate_deadline:in(?TREES_MS)), Purpose} of
         {[], _} -> leave;
         {_, rebalancing} -> stay;
