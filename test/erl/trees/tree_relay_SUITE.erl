@@ -16,7 +16,7 @@
 cases() ->
     [an_acknowledged_stop_is_final, a_new_specification_decides_the_end, a_loss_undoes_a_stop,
      an_unanswered_call_is_not_repeated, returned_calls_keep_their_order,
-     a_lost_tree_is_not_absent].
+     a_lost_tree_is_not_absent, a_durable_stop_is_final, going_back_undoes_the_end].
 
 an_acknowledged_stop_is_final(Config) -> on_node(Config, fun() ->
     Call = {gen_server, call, [?ROOT, {stop, normal}]},
@@ -27,6 +27,35 @@ an_acknowledged_stop_is_final(Config) -> on_node(Config, fun() ->
              {transient, fun() -> ok = gen_server:stop(?ROOT) end},
              {transient, fun() -> {ok, ok} = quorate:call({tree, []}, {stop, normal}, ?SAVE) end},
              {transient, fun() -> {ok, ok} = quorate_tree:run(tree, Call, ?SAVE) end}]]
+end).
+
+a_durable_stop_is_final(Config) -> on_node(Config, fun() ->
+    Later = fun(From) -> self() ! fun(_) -> gen_server:reply(From, ok), exit(normal) end end,
+    [begin
+         Pid = ct_trees:create(root(transient), #{tree => #{durable => true}}),
+         assert_final(fun() -> Stop(Pid) end)
+     end || Stop <- [fun(Pid) -> ok = gen_server:call(Pid, {stop, normal}, 30000) end,
+                     fun(_) -> {ok, ok} = quorate:call(tree, {stop, normal}) end,
+                     fun(_) -> ok = gen_server:call(?ROOT, {defer, Later}, 30000) end,
+                     fun(_) -> ok = gen_server:stop(?ROOT) end]]
+end).
+
+%% A revert, the rollback of the deployment, or a specification by which the root restarts.
+going_back_undoes_the_end(Config) -> on_node(Config, fun() ->
+    Start = {ct_plant, start_link, [0]},
+    ct_trees:create(Start),
+    {ok, 1} = ct_trees:saved([], add),
+    {Tag, Format, Map} = element(2, quorate:recover_state(tree)),
+    Read = fun({Deployment, IsBack, Terms}) ->
+        Origin = #{is_back => IsBack, ending => maps:merge(#{restart => transient}, Terms)},
+        Stored = {ok, {Tag, Format, Map#{finished => Deployment}}},
+        {ok, Pid} = quorate_tree_wrapper:start_link(Start, #{origin => Origin}, Stored, none),
+        try gen_server:call(Pid, get, 30000) catch exit:_ -> finished end
+    end,
+    ?assertEqual([finished, finished, 1, 1, 1],
+                 lists:map(Read, [{0, false, #{deployment => 7}}, {7, false, #{deployment => 7}},
+                                  {0, true, #{}}, {7, false, #{}},
+                                  {0, false, #{restart => permanent}}]))
 end).
 
 a_new_specification_decides_the_end(Config) -> on_node(Config, fun() ->
