@@ -230,7 +230,7 @@ void wait_starts_finish(struct wait_starts *starts, bool has_passed)
     struct buf line;
 
     buf_init(&line, REPORT_SIZE_MAX);
-    if (has_passed) {
+    if (has_passed && report.size > 0) {
         cells_fill(&line, report, "{worker} passes: ");
         buf_printf(
             &line, "tried %llu saved state%s from workers with other code",

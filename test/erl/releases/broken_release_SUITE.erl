@@ -33,7 +33,7 @@ three_nodes(Config) ->
     [A, B, C] = cluster(Config, ["a", "b", "c"], []),
     Watcher = watch(C),
     Broken = replace(Config, A, broken, [B, C]),
-    ?assertMatch({0, _, _}, wait(Config, Broken, "tolerance")),
+    ?assertEqual({0, <<>>, <<>>}, wait(Config, Broken, "tolerance")),
     ok = refuses(Config, Broken),
     ?awaitMatch(#{verdict := ok, notes := [_ | _]}, health(C)),
     ?assertWithin(?MOVE_MS, longest_call(C, Watcher)),
