@@ -35,7 +35,8 @@ kind(Message) -> kind(Message, 2).
 hash(Message) -> erlang:phash2(quorate_tree_terms:mask(Message)).
 
 %% @doc Returns hashes of a message's kind and of its small parts. Its size doesn't affect the cost.
--spec fingerprint(Message :: term()) -> {integer(), integer()}.
+-spec fingerprint(Message :: term()) -> {integer(), integer(),
+                     atom() => term()}.
 fingerprint({timeout, Ref, Message}) when is_reference(Ref) -> fingerprint(Message);
 fingerprint(Message) -> {erlang:phash2(kind(Message)), erlang:phash2(small_parts(Message, 2))}.
 

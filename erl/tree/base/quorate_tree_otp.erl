@@ -184,7 +184,7 @@ send_stop(Pid, Reason) ->
 
 %% @doc Makes a caller of this process exit as if the process had. The tag of a call has the
 %% caller's monitor.
--spec fail_call(gen_server:from(), Reason :: term()) -> ok.
+-spec fail_call({pid(), Tag :: term()}, Reason :: term()) -> ok.
 fail_call({Caller, [[alias | _] = OfCarrier | _]}, Reason) ->
     fail_call({Caller, OfCarrier}, Reason);
 fail_call({_, [alias | Ref]}, Reason) when is_reference(Ref) ->

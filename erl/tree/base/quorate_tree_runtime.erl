@@ -86,7 +86,7 @@ is_resource(_) ->
 %% @doc Examines the reference in a socket of the module `socket'.
 -spec socket(reference()) -> open | closed | none.
 socket(Ref) ->
-    try is_resource(Ref) andalso socket:info({'$socket', Ref}) of
+    try is_resource(Ref) andalso on_socket(info, Ref) of
         #{rstates := States} ->
             case lists:member(closed, States) of true -> closed; false -> open end;
         _ ->
@@ -96,7 +96,7 @@ socket(Ref) ->
     end.
 
 -spec monitor_socket(reference()) -> Monitor :: reference().
-monitor_socket(Ref) -> socket:monitor({'$socket', Ref}).
+monitor_socket(Ref) -> on_socket(monitor, Ref).
 
 %% @doc Returns the ports of the caller's TLS connections, whose processes monitor it.
 -spec tls_sockets() -> [port()].
@@ -115,3 +115,8 @@ closed_port() ->
         undefined -> Port;
         _ -> closed_port()
     end.
+
+%% Internals
+
+%% Dialyzer would refuse a socket that is made here, since the type is opaque.
+on_socket(Function, Ref) -> socket:Function({'$socket', Ref}).
