@@ -23,7 +23,8 @@
 %% It is stored. `canceled' says how the last timer of each kind has ended.
 -type history() :: #{init => [{kind(), Hash :: integer()}], successors => #{kind() => [kind()]},
                      canceled => #{kind() => boolean()}, is_full => true,
-                     spent => [Hash :: integer()]}. % see quorate_tree_spent
+                     spent => [Hash :: integer()], % see quorate_tree_spent
+                     atom() => term()}.
 
 -define(KINDS_MAX, 64).
 
@@ -35,8 +36,7 @@ kind(Message) -> kind(Message, 2).
 hash(Message) -> erlang:phash2(quorate_tree_terms:mask(Message)).
 
 %% @doc Returns hashes of a message's kind and of its small parts. Its size doesn't affect the cost.
--spec fingerprint(Message :: term()) -> {integer(), integer(),
-                     atom() => term()}.
+-spec fingerprint(Message :: term()) -> {integer(), integer()}.
 fingerprint({timeout, Ref, Message}) when is_reference(Ref) -> fingerprint(Message);
 fingerprint(Message) -> {erlang:phash2(kind(Message)), erlang:phash2(small_parts(Message, 2))}.
 
