@@ -9,8 +9,8 @@
 
 main() ->
     All = ["single", "killed", "snapshot", "trio", "grown", "embedded", "tables", "restarted",
-           "restarted3", "carryover", "adoption", "trees", "records", "rooms", "rooms_postgres"
-           | compat_write_servers:names() ++ compat_write_jobs:names()],
+           "restarted3", "carryover", "adoption", "trees", "records", "rooms", "rooms_postgres",
+           "durable" | compat_write_servers:names() ++ compat_write_jobs:names()],
     Only = string:lexemes(os:getenv("COMPAT_ONLY", string:join(All, " ")), " "),
     compat:run("make-fixtures", fun() ->
         _ = [begin
@@ -244,6 +244,9 @@ fixture("trees") ->
 
 fixture("records") ->
     compat_write_trees:records();
+
+fixture("durable") ->
+    compat_write_rooms:durable();
 
 fixture("rooms") ->
     compat_write_rooms:on_members();

@@ -1,7 +1,8 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% Makes the fixtures with what 0.10.0 adds to trees, jobs and the database's schema.
+%% Makes the fixtures with what 0.10.0 adds to trees, jobs and the database's schema, and the
+%% fixture with the durable trees of 0.11.0.
 -module(compat_write_rooms).
--export([on_members/0, in_postgres/0]).
+-export([on_members/0, in_postgres/0, durable/0]).
 -import(compat, [on/2, work/1]).
 -import(compat_facts, [record/2]).
 -import(compat_write_jobs, [act/3]).
@@ -43,6 +44,25 @@ in_postgres() ->
     ok = compat_postgres:dump(work(?DUMP)),
     compat_write:keep("rooms_postgres", [Member], [?DUMP],
                       [{open, {postgres, ?DUMP}}, {cluster, binary_to_list(Cluster)} | Facts]).
+
+-spec durable() -> ok.
+durable() ->
+    {Member, Worker} = start(durable, []),
+    [Cancel, Interval, Join, Monitor, Link] =
+        [durable(Worker, atom_to_binary(Request), Request)
+         || Request <- [cancel, interval, join, monitor, link]],
+    [ok, ok] = [sleep(Worker, Id) || Id <- [Cancel, Join]],
+    Pids = on(Worker, fun() -> [spawn(timer, sleep, [infinity]) || _ <- lists:seq(1, 40)] end),
+    Room = durable(Worker, <<"members">>, {members, Pids}),
+    Facts = [{received, Room, all_left}, {call, compat_room, timers, [Cancel], []},
+             call(Cancel, {put, draft, 1}, ok), stored(Cancel, draft, 1),
+             {call, compat_durable, is_member, [Join], true}, {received, Interval, beat},
+             {received, Monitor, {down, interrupted}}, {received, Link, {exit, interrupted}}],
+    compat_write_servers:finish("durable", [Member], [Worker], [], [{open, members} | Facts]).
+
+durable(Worker, Id, Request) ->
+    ok = create(Worker, Id, {compat_durable, start_link, [Id]}, #{durable => true}, [Request]),
+    Id.
 
 start(Short, Arguments) ->
     [#{name := Name} = Member] = compat_write:members([Short], Arguments),
