@@ -16,7 +16,7 @@ suite() -> [{timetrap, {minutes, 3}}].
 
 all() ->
     [it_waits_for_a_new_worker, there_and_back, options_by_rpc, a_crashed_temporary_root_sleeps,
-     an_old_leader_keeps_the_option].
+     a_name_wakes_it_only_for_a_call, an_old_leader_keeps_the_option].
 
 init_per_suite(Config) ->
     Context = quorate_ct:start(tree_durable_upgrade),
@@ -100,6 +100,19 @@ a_crashed_temporary_root_sleeps(Config) -> under_leader(3, Config, fun(_, _) ->
          ?awaitMatch({ok, 2}, saved([], get)),
          ok = quorate:change_sandbox(tree, #{tree => #{durable => false}})
      end || Isolation <- [false, ct_isolated:policy(#{})]]
+end).
+
+a_name_wakes_it_only_for_a_call(Config) -> under_leader(1, Config, fun(_, _) ->
+    Name = {via, quorate_tree, tree},
+    create((ct_plant:named(Name, 0))#{restart => temporary}, ?DURABLE),
+    _ = monitor(process, quorate_tree:whereis_name(tree)),
+    [begin
+         ?assertEqual(N, gen_server:call(Name, add, 30000)),
+         ?assertExit(_, gen_server:call(Name, crash, 30000)),
+         ct_releases:await_status(tree, sleeping),
+         timer:sleep(500),
+         ?assertMatch({ok, #{status := sleeping}}, quorate:sandbox(tree))
+     end || N <- [1, 2]]
 end).
 
 an_old_leader_keeps_the_option(Config) -> under_leader(3, Config, fun(Rpc, Old) ->
