@@ -89,7 +89,7 @@ defmodule Quorate.GenReleaseTest do
       refute File.read!("Dockerfile") =~ "libpq5"
       Generator.run(["--platform", platform])
       image = File.read!("Dockerfile")
-      assert image =~ ~r/FROM runner.*libpq5.*\nUSER/s
+      assert image =~ ~r/FROM runner.*libpq5.*ca-certificates.*\nUSER/s
       refute image =~ "volume"
 
       Mix.shell(Mix.Shell.Process)
@@ -204,7 +204,7 @@ defmodule Quorate.GenReleaseTest do
       assert File.read!("Dockerfile") =~ ~r/liblmdb-dev.*\nENV XDG_DATA_HOME/s
       assert String.contains?(File.read!("Dockerfile"), "libpq5") == has_apt?
 
-      for package <- ~w(libpq5 libcurl4 tini liblmdb0), not has_apt? do
+      for package <- ~w(libpq5 liblmdb0 libcurl4 tini), not has_apt? do
         assert_received {:mix_shell, :error, ["* edit Dockerfile by hand. " <> advice]}
         assert advice =~ package
       end

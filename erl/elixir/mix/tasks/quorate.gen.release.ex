@@ -43,6 +43,12 @@ defmodule Mix.Tasks.Quorate.Gen.Release do
     $(grep -q bookworm /etc/os-release || echo libllhttp9.2)
   """
 
+  @database_libraries """
+  # Quorate needs these for PostgreSQL, and to verify its certificate.
+  RUN apt-get update && apt-get install -y --no-install-recommends libpq5 ca-certificates
+
+  """
+
   @init """
   # An init process passes signals on, and reaps the processes that the node leaves behind.
   RUN apt-get update && apt-get install -y --no-install-recommends tini
@@ -309,7 +315,8 @@ defmodule Mix.Tasks.Quorate.Gen.Release do
 
     additions =
       [{"XDG_DATA_HOME", note <> @data, "USER nobody"}] ++
-        data_links() ++ loaded_libraries(text) ++ init_process(text) ++ own_packages()
+        data_links() ++
+        database_packages(text) ++ own_packages() ++ backup_packages(text) ++ init_process(text)
 
     case Enum.flat_map_reduce(additions, String.replace(text, @with_volume, note), &insert/2) do
       {[], new} -> {:ok, new}
@@ -337,21 +344,21 @@ defmodule Mix.Tasks.Quorate.Gen.Release do
     end
   end
 
-  defp loaded_libraries(text) do
-    has_database? = configured?([:postgres_url, :postgres_url_file, :postgres_failover])
-
-    packages(text, if(has_database?, do: ~w(libpq5), else: []), "PostgreSQL") ++
-      packages(text, ~w(libcurl4 libzstd1 ca-certificates), "backups and alerts")
+  defp database_packages(text) do
+    if configured?([:postgres_url, :postgres_url_file, :postgres_failover]) and
+         not has?(last_stage(text), "libpq5"),
+       do: [{:missing, @database_libraries, "USER nobody"}],
+       else: []
   end
 
-  defp packages(text, wanted, purpose) do
-    case Enum.reject(wanted, &has?(last_stage(text), &1)) do
+  defp backup_packages(text) do
+    case Enum.reject(~w(libcurl4 libzstd1 ca-certificates), &has?(last_stage(text), &1)) do
       [] ->
         []
 
       missing ->
         lines = """
-        # Quorate needs this for #{purpose}.
+        # Quorate needs this for backups and alerts.
         RUN apt-get update && apt-get install -y --no-install-recommends #{Enum.join(missing, " ")}
 
         """
