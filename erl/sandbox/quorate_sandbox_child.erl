@@ -76,7 +76,8 @@ start_child(Start, IsBack, #state{id = Id, epoch = Epoch, child = Child} = State
     end.
 
 with_origin(Context, IsBack, #state{child = #{start := {quorate_tree, _, _}}} = State) ->
-    Origin = maps:merge(State#state.origin, maps:with([timers_held], State#state.options)),
+    Origin = maps:merge(State#state.origin,
+                        maps:with([timers_held, restored], State#state.options)),
     Ending = maps:merge(maps:with([restart, is_untyped], State#state.child),
                         maps:with([deployment], quorate_deployment_table:origin(State#state.id))),
     Context#{origin => Origin#{is_back => IsBack, vm => quorate_start_state:vm(),

@@ -122,11 +122,15 @@ run(_, _, _) ->
     {error, {badarg, function}}.
 
 %% @doc Lists the processes of a tree, what can't be carried now, and the states that are set aside.
-%% `hints' has the timers, messages and registrations that are left out of a carried process, and
-%% the rules that can't apply.
+%% `hints' has the timers, messages and registrations that are left out of a carried process, the
+%% rules that can't apply, and what else a move may break. The likeliest loss comes first.
 %% A tree that stays busy for half a second is described as it was last seen.
 -spec info(quorate:target()) -> result(info()).
-info(Id) -> quorate_tree_client:request(Id, info, false, ?TIMEOUT_MS).
+info(Id) ->
+    case quorate_tree_client:request(Id, info, false, ?TIMEOUT_MS) of
+        {ok, Info} -> {ok, quorate_tree_neighbors:add_to_info(Id, Info)};
+        Error -> Error
+    end.
 
 %% @doc Sets the saved state of a child and those below it aside, and restarts the tree with the
 %% states of all others. It also works while that state fails the start. Errors: `no_child',
@@ -189,6 +193,7 @@ decode(Stored) ->
 %% deadlines, `is_process_alive' with outside pids, and an `init' that reads the configuration or
 %% returns another state after the exercise. To see that, it also starts the tree twice before the
 %% exercise and once after it. Errors:
+%% `{no_tree, Name, Remedy}' if the tree exits because it calls a name that no process has;
 %% `{start_failed, Reason}'; `{badarg, isolation}', because the code would run unconfined.
 -spec check(quorate:spec() | module() | {module(), term()}, options() | quorate:opts(map()),
             Exercise :: fun((Root :: pid()) -> term())) -> {ok, report()} | {error, term()}.

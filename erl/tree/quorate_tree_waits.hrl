@@ -20,6 +20,7 @@
                message :: term(),
                detail = none :: none | of_work | request | #interval{} | {key | group, term()},
                cause = none :: {quorate_tree_init_timers:kind()} | none,
+               giver = none :: pid() | none,          % of a `given' timer
                began = 0 :: integer(),                % nanoseconds
                due = never :: integer() | never}).    % milliseconds
 

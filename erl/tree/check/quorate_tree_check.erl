@@ -24,7 +24,8 @@ check(Spec, Given, Exercise) when is_function(Exercise, 1) ->
     case tree_options(quorate_input:options(Given)) of
         {ok, Options} ->
             case quorate_spec:parse(quorate_tree_spec:spec(Spec)) of
-                {ok, #{start := Start}} -> run({Start, Options}, Exercise);
+                {ok, #{start := Start} = Child} ->
+                    run({Start, Options}, {Child, quorate_input:options(Given)}, Exercise);
                 {error, Reason} -> {error, {badarg, Reason}}
             end;
         {error, Why} ->
@@ -41,11 +42,11 @@ tree_options(#{isolation := Policy}) when Policy =/= false, Policy =/= nil ->
 tree_options(#{tree := Tree}) -> quorate_tree_spec:user_options(Tree);
 tree_options(Options) -> quorate_tree_spec:user_options(Options).
 
-run({_, Options} = Tree, Exercise) ->
+run({_, Options} = Tree, {Child, Sandbox}, Exercise) ->
     try
         element(1, quorate_tree_config:read()) =:= ok orelse throw({?MODULE, {badarg, tree_rules}}),
         [{First, OfInit}, {Second, _}] = [first_states(Tree) || _ <- [1, 2]],
-        {{Report, Value, Watched}, Facts} =
+        {{Report, Value, Watched, Info}, Facts} =
             observed(Tree, undefined,
                      fun(Wrapper, Observer) -> exercise(Wrapper, Observer, Tree, Exercise) end),
         %% `terminate' runs after the last save, so a buffer that it flushes is flushed again.
@@ -54,12 +55,16 @@ run({_, Options} = Tree, Exercise) ->
                       #{Pid := #{terminate_sends := true}} <- [Facts]],
         {Third, _} = first_states(Tree),
         Outside = quorate_tree_sources:of_first_states(First, Second, Third, Options),
-        {Last, OfRestores} = restore_twice(Tree, Value),
+        Around = quorate_tree_neighbors:hints(Info, Child, Sandbox, Options),
+        {Last, OfRestores, Refuted} = restore_twice(Tree, Value),
         #{not_carried := Problems, warnings := Found, hints := Hints} = Report,
         Warnings = lists:uniq(Found ++ Flushes ++ functions(Value)
                               ++ differences(Value, Last, Problems)),
-        {ok, Report#{warnings := Warnings,
-                     hints := lists:uniq(Hints ++ OfInit ++ OfRestores ++ Outside) -- Warnings}}
+        Shown = quorate_tree_advice:for_tree(Warnings, Options),
+        All = quorate_tree_advice:for_tree(Hints ++ Around ++ OfInit ++ OfRestores ++ Outside,
+                                           Options),
+        {ok, Report#{warnings := Shown,
+                     hints := quorate_tree_advice:ranked(All) -- (Shown ++ Refuted)}}
     catch
         throw:{?MODULE, Reason} -> {error, Reason}
     end.
@@ -95,24 +100,29 @@ drop_messages_about(Pids) ->
                                       Pids -- leaves(Message) =/= Pids],
     ok.
 
-%% Returns the last value, and the hints.
+%% Returns the last value, the hints, and the hints of the exercise that have proved false.
 restore_twice({_, Options} = Tree, Value) ->
     Read = fun(Wrapper, _) -> {settled(Wrapper), ask(Wrapper, info)} end,
     Exits = fun(Path, Of) -> quorate_tree_report:problem(Path, Of, {exits_before_restore, []}) end,
     try
-        {{Next, #{set_aside := Aside}}, Earlier} = observed(Tree, {ok, Value}, Read),
+        {{Next, #{set_aside := Aside, children := Children}}, Earlier} =
+            observed(Tree, {ok, Value}, Read),
         ok = timer:sleep(quorate_tree_hints:pause(Earlier)),
         {{Last, _}, Later} = observed(Tree, {ok, Next}, Read),
         {Last, [Exits(Path, Module) || #{reason := absent, path := Path, module := Module} <- Aside]
                ++ quorate_tree_hints:of_restores(entries(Value), Earlier, Later)
                ++ quorate_tree_sources:of_configuration(quorate_tree_value:states(Value), Earlier,
-                                                        Options)}
+                                                        Options)
+               ++ quorate_tree_hints:of_fresh(Children, Earlier),
+         [quorate_tree_report:problem(Path, Module, {own_pid, []})
+          || #{path := Path, module := Module} = Child <- Children,
+             quorate_tree_contacts:hands_out_pid(Child, Earlier)]}
     catch
         throw:{?MODULE, {start_failed, {exited_before_restore, _}}} ->
-            {Value, [Exits([], Module) || {[], #{module := Module}} <- entries(Value)]};
+            {Value, [Exits([], Module) || {[], #{module := Module}} <- entries(Value)], []};
         throw:{?MODULE, {ended, _}} = Ended ->
             lists:any(fun({_, Entry}) -> is_due(Entry) end, entries(Value)) orelse throw(Ended),
-            {Value, []}
+            {Value, [], []}
     end.
 
 %% A carried timer or message may have changed the state since, or ended the tree.
@@ -185,10 +195,13 @@ ask(Wrapper, Request) ->
 settled(Wrapper) ->
     receive after ?SETTLE_MS -> element(1, ask(Wrapper, checkpoint)) end.
 
-exercise(Wrapper, Observer, Tree, Exercise) ->
+exercise(Wrapper, Observer, {_, Options} = Tree, Exercise) ->
     #{children := [#{pid := Root, module := Module} | _] = First} = ask(Wrapper, info),
-    ok = quorate_tree_observer:follow([self() | local_pids(First)], [], Observer),
-    _ = Exercise(Root),
+    ok = quorate_tree_observer:follow(local_pids(First), [send], Observer),
+    ok = quorate_tree_observer:follow_test(Observer),
+    _ = try Exercise(Root)
+        catch exit:{Cause, _} = Exit:Stack -> ok = explain(Cause), erlang:raise(exit, Exit, Stack)
+        end,
     ok = timer:sleep(?SETTLE_MS),
     Facts = quorate_tree_observer:facts(Observer),
     Value = settled(Wrapper),
@@ -200,6 +213,7 @@ exercise(Wrapper, Observer, Tree, Exercise) ->
     Unseen = [quorate_tree_report:problem(Path, Of, {Reason, []})
               || {#{path := Path, module := Of, pid := Pid}, Entry} <- Unadapted,
                  #{Pid := #{calls := Calls}} <- [Facts], Call <- Calls,
+                 is_left(Call, Path, Hints) orelse not is_map_key(at, Entry),
                  Reason <- unseen(Call, Entry)],
     Tables = [quorate_tree_report:problem([], Module, {outside_table, [ets:info(Table, name)]})
               || #{tables := Written} <- maps:values(Facts), Table <- Written,
@@ -210,6 +224,7 @@ exercise(Wrapper, Observer, Tree, Exercise) ->
                warnings => Unseen ++ Tables ++ twin(Tree, Module, Children),
                hints => Hints ++ deferred_replies(Children, Tree)
                         ++ quorate_tree_hints:of_states(entries(Value))
+                        ++ quorate_tree_contacts:of_exercise(Entries, Children, Facts, Options)
                         ++ quorate_tree_hints:of_children(Children)
                         ++ quorate_tree_hints:of_calls(entries(Value), Children, Facts)},
     Watched = [Child || {Child, _} <- Unadapted, not skips_terminate(Child, Tree)],
@@ -217,10 +232,19 @@ exercise(Wrapper, Observer, Tree, Exercise) ->
     ok = quorate_tree_observer:watch_terminate([Of || #{module := Of} <- Watched], Observer),
     case Tree of
         {_, #{durable := true}} ->
-            {quorate_tree_durable_hints:add(Report, Children, entries(Value)), Value, Watched};
+            {quorate_tree_durable_hints:add(Report, Children, entries(Value)), Value, Watched,
+             Info};
         _ ->
-            {Report, Value, Watched}
+            {Report, Value, Watched, Info}
     end.
+
+%% Takes the reason with which a server has exited while the exercise called it.
+explain({noproc, {_, call, [{via, Module, _} = Name | _]}})
+  when Module =:= quorate_tree; Module =:= 'Elixir.Quorate.Tree.Registry' ->
+    throw({?MODULE, {no_tree, Name, <<"the tree calls a name that no process has; start that tree, "
+                                      "or a stand-in with that name, in the exercise">>}});
+explain(_) ->
+    ok.
 
 local_pids(Children) -> [Pid || #{pid := Pid} <- Children, node(Pid) =:= node()].
 
@@ -237,7 +261,7 @@ twin({{_, _, Args}, _} = Tree, Module, Children) ->
     Fresh = [[root | Path] || #{path := Path, status := fresh} <- Children],
     Fixed = [quorate_tree_report:problem(Path, Of, {fixed_name, [Name]})
              || #{path := Path, module := Of, name := Name} <- Children, Name =/= undefined,
-                is_atom(Name), not is_derived(Name, Given),
+                is_atom(Name), Name =/= '_', not is_derived(Name, Given),
                 not lists:member(lists:droplast([root | Path]), Fresh)],
     case lists:all(fun(#{name := Name}) -> Name =:= undefined end, Children) of
         true ->
@@ -297,6 +321,15 @@ skips_terminate(#{path := Path, module := Module}, {_, Options}) ->
     quorate_tree_rules:rule(Id, Module, carry, Options) =:= skip_terminate.
 
 %% Internals: the trace
+
+%% A traced process knows whether it has ended such a thing since.
+is_left({{Module, _, _}, _}, Path, Hints) ->
+    Reasons = [Reason || #{path := At, reason := Reason} <- Hints, At =:= Path],
+    case Module of
+        erlang -> true;
+        timer -> lists:member(timer_module, Reasons);
+        _ -> lists:member(registry_key, Reasons)
+    end.
 
 %% The snapshot of a durable tree has these, or reports them.
 unseen({{_, Function, _}, _}, #{format := 3}) when Function =/= monotonic_time ->

@@ -3,7 +3,7 @@
 %% @doc The findings of {@link quorate_tree:check/3} that a working tree may have too.
 -module(quorate_tree_hints).
 
--export([of_children/1]).
+-export([of_children/1, of_fresh/2, is_users/1]).
 -export([of_states/1, of_calls/3, of_restores/3, pause/1, is_outside_table/2, leaves/1]).
 
 -include("../quorate_tree_otp.hrl").
@@ -23,6 +23,14 @@ of_children(Children) ->
      || #{path := Path, module := 'Elixir.PartitionSupervisor' = Module, status := carried}
             <- Children,
         length([At || At <- Parents, At =:= Path]) =:= erlang:system_info(schedulers_online)].
+
+%% @doc Takes the children and facts of a start with a saved state. What a fresh child does after
+%% its `init' can't be told from its ordinary work.
+-spec of_fresh([map()], quorate_tree_observer:facts()) -> [quorate_tree:problem()].
+of_fresh(Children, Facts) ->
+    [quorate_tree_report:problem(Path, Module, {fresh_init_sends, []})
+     || #{path := Path, module := Module, pid := Pid, status := fresh} <- Children,
+        #{Pid := #{has_started := _} = Own} <- [Facts], sends(maps:with([init_sends], Own), Facts)].
 
 %% @doc The monotonic clock begins at a huge negative number, which no other value resembles.
 -spec of_states(entries()) -> [quorate_tree:problem()].
@@ -45,6 +53,7 @@ of_calls(Entries, Children, Facts) ->
      || #{path := Path, module := Module, pid := Pid} <- Children, #{Path := Entry} <- [ByPath],
         Done <- [maps:get(Pid, Facts, #{})],
         {Reason, true} <- [{process_alive, asks_alive(Done, Entry, Own)},
+                           {timer_starts_over, is_map_key(init_delays, Done)},
                            {outside_child, maps:get(starts, Done, []) -- Own =/= []}]].
 
 %% @doc Compares two starts with a saved state.
@@ -138,6 +147,7 @@ is_service(Pid) ->
     Pid =:= whereis(code_server)
         orelse is_tuple(process_info(Pid, registered_name)) andalso not is_users(Pid).
 
+-spec is_users(pid()) -> boolean().
 is_users(Owner) ->
     case {application:get_application(Owner), proc_lib:translate_initial_call(Owner)} of
         {_, {?REGISTRY_PARTITION, _, _}} -> false;

@@ -4,17 +4,19 @@
 %% events from the collector, because a process has only one tracer before OTP 27.
 -module(quorate_tree_observer).
 
--export([start/0, follow/3, watch_terminate/2, facts/1, stop/1]).
+-export([start/0, follow/3, follow_test/1, watch_terminate/2, facts/1, stop/1]).
 
 -export_type([facts/0]).
 
-%% `calls' are the newest since `init', and `first_timers' those from before the restore.
+%% `calls' are the newest since `init', and `first_timers' those from before the restore. `found'
+%% has the processes that a test has looked up without Quorate.
 -type facts() :: #{pid() => #{calls => [{mfa(), Result :: term()}], tables => [ets:table()],
                               asks_alive => [{pid(), Caller :: module()}], starts => [pid()],
                               init_sends => [term()], restored => quorate_tree:path(),
                               first_timers => [{Kind :: term(), Ms :: integer(), At :: integer()}],
                               early_tables => [ets:table()], early_sends => [term()],
                               settings => [{ApplicationOrName :: term(), Value :: term()}],
+                              sent => [quorate_tree_contacts:sent()], found => [pid()],
                               reads_clock => true, terminate_sends => true, atom() => term()}}.
 
 -include("../quorate_tree_otp.hrl").
@@ -24,6 +26,9 @@
                  {erlang, universaltime}, {erlang, localtime}]).
 -define(SETTINGS, [{application, get_env}, {application, get_all_env}, {os, getenv}]).
 -define(STARTS, [{supervisor, start_child}, {'Elixir.DynamicSupervisor', start_child}]).
+-define(LOOKUPS, [{erlang, whereis}, {global, whereis_name}, {'Elixir.Registry', whereis_name},
+                  {'Elixir.Registry', lookup}]).
+-define(IS_LOOKUP(Name), (Name =:= whereis orelse Name =:= whereis_name orelse Name =:= lookup)).
 -define(LIST_MAX, 1000).
 
 -spec start() -> pid().
@@ -38,14 +43,19 @@ start() ->
 -spec follow([pid()], Flags :: [send], Observer :: pid()) -> ok.
 follow(Pids, Flags, Observer) -> ask({follow, Pids, Flags}, Observer).
 
+%% @doc Follows the calling process, which runs the exercise, and what it spawns.
+-spec follow_test(Observer :: pid()) -> ok.
+follow_test(Observer) ->
+    ok = follow([self()], [send], Observer),
+    ask({test, self()}, Observer).
+
 %% @doc Messages are traced from the call of `terminate' on, which includes those for files and
-%% database connections. What the handlers of the log send is left out.
+%% database connections.
 -spec watch_terminate([module()], Observer :: pid()) -> ok.
 watch_terminate(Modules, Observer) ->
     Patterns = for([{Module, terminate} || Module <- lists:usort(Modules)],
                    [{'_', [], [{enable_trace, send}]}]),
-    Logging = for([?LOG_FUNCTION], [{'_', [], [{return_trace}]}]),
-    ask({observe, Patterns ++ Logging ++ patterns()}, Observer).
+    ask({observe, Patterns ++ patterns()}, Observer).
 
 -spec facts(Observer :: pid()) -> facts().
 facts(Observer) -> ask(facts, Observer).
@@ -67,9 +77,12 @@ ask(Request, Observer) ->
     end.
 
 patterns() ->
+    _ = code:ensure_modules_loaded([quorate_tree_local_keys, 'Elixir.Registry']),
     Caller = [{'_', [], [{message, {caller}}]}],
-    for([{erlang, monotonic_time}, {erlang, is_process_alive} | ?SETTINGS ++ ?STARTS],
+    for([{erlang, monotonic_time}, {erlang, is_process_alive} | ?SETTINGS ++ ?STARTS ++ ?LOOKUPS],
         quorate_tree_trace:arguments())
+        ++ for([{quorate_tree_local_keys, holder}], [{[{key, '_', '_'}], [], []}])
+        ++ for([?LOG_FUNCTION], [{'_', [], [{return_trace}]}])
         ++ for(?CLOCKS, Caller)
         ++ for([{ets, Name} || Name <- ?WRITES],
                [{['$1' | lists:duplicate(N, '_')], [], [{message, '$1'}]} || N <- [1, 2, 3]]).
@@ -81,7 +94,8 @@ for(Functions, Match) ->
 loop(Trace, Facts) ->
     receive
         {trace_ts, Pid, spawned, Parent, _, _} when is_map_key(Parent, Facts) ->
-            loop(Trace, Facts#{Pid => #{works_for => employer(Parent, Facts)}});
+            Inherited = maps:with([is_test], map_get(Parent, Facts)),
+            loop(Trace, Facts#{Pid => Inherited#{works_for => employer(Parent, Facts)}});
         Event when element(1, Event) =:= trace_ts ->
             loop(Trace, event(element(2, Event), Event, Facts));
         {{follow, Pids, Flags}, Alias} ->
@@ -93,6 +107,9 @@ loop(Trace, Facts) ->
             _ = quorate_tree_collector:observe(Patterns),
             Alias ! {Alias, ok},
             loop(Trace, Facts);
+        {{test, Pid}, Alias} ->
+            Alias ! {Alias, ok},
+            loop(Trace, Facts#{Pid => #{is_test => true}});
         {facts, Alias} ->
             Alias ! {Alias, Facts},
             loop(Trace, Facts);
@@ -114,20 +131,54 @@ employer(Parent, Facts) ->
 
 event(Pid, Event, Facts) ->
     case {Event, Facts} of
+        {{_, _, return_from, {Module, Name, _}, _, _},
+         #{Pid := #{skips := {Module, Name}} = Own}} ->
+            Facts#{Pid := maps:remove(skips, Own)};
+        {_, #{Pid := #{skips := _}}} ->
+            Facts;
         {{_, _, send, _, _, _}, #{Pid := #{works_for := Employer}}} when is_pid(Employer) ->
             Facts#{Employer := early_send(Event, map_get(Employer, Facts))};
         {_, #{Pid := Own}} ->
-            Facts#{Pid := note(Event, Own)};
+            Facts#{Pid := note(Event, with_sent(Event, Own))};
         _ ->
             Facts % of another tree
     end.
 
+with_sent({_, _, send, Message, To, _}, Own)
+  when is_map_key(has_started, Own); is_map_key(is_test, Own) ->
+    Sent = [Each
+            || not is_service(To),
+               Each <- quorate_tree_contacts:summary(Message, quorate_tree_events:process(To))],
+    lists:foldl(fun(Each, Acc) -> add(sent, Each, Acc) end, Own, Sent);
+with_sent(_, Own) ->
+    Own.
+
+%% Quorate.Tree.Registry asks for the holder of a local key before it calls `Registry'.
+note({_, _, call, {quorate_tree_local_keys, holder, _}, _}, Own) ->
+    Own#{has_alias => true};
+note({_, _, call, {Module, Name, _}, {_, Caller}, _}, Own) when ?IS_LOOKUP(Name) ->
+    case {Module, Own, quorate_tree_events:caller(Caller)} of
+        {_, _, library} when element(1, Caller) =/= ?CALL_MODULE -> Own#{is_direct => false};
+        {'Elixir.Registry', #{has_alias := true}, _} ->
+            Own#{has_alias := false, is_direct => false};
+        _ -> Own#{is_direct => true}
+    end;
+note({_, _, return_from, {_, Name, _}, Result, _}, #{is_direct := true, is_test := _} = Own)
+  when ?IS_LOOKUP(Name) ->
+    case Result of
+        [{Pid, _}] -> add(found, Pid, Own);
+        _ when is_pid(Result) -> add(found, Result, Own);
+        _ -> Own
+    end;
+note({_, _, return_from, {timer, _, _}, {ok, {once, _}}, _}, Own)
+  when not is_map_key(has_started, Own) ->
+    Own#{init_delays => true};
 %% What `init' does is done again.
 note({_, _, call, {proc_lib, init_ack, _}, _, _}, Own) ->
     Clocks = [Call || {{_, monotonic_time, _}, _} = Call <- maps:get(calls, Own, [])],
     Own#{calls => Clocks, has_started => true, works_for => none};
 note({_, _, call, {quorate_tree_trace, _, _}, {restored, Path}, _}, Own) ->
-    Own#{restored => Path};
+    Own#{restored => Path, sent => []};
 note({_, _, call, {Module, _, _}, {Args, _}, _}, Own) when Module =:= application; Module =:= os ->
     Own#{setting => hd(Args ++ [all])};
 note({_, _, return_from, {Module, _, _}, Value, _}, #{setting := Of} = Own)
@@ -141,11 +192,11 @@ note({_, _, call, {ets, _, _}, Table, _}, Own) when is_atom(Table); is_reference
 note({_, _, call, {_, terminate, _}, _}, Own) ->
     Own#{terminates => true};
 note({_, _, call, {Module, Name, _}, _}, Own) when {Module, Name} =:= ?LOG_FUNCTION ->
-    Own#{is_logging => true};
-note({_, _, return_from, {Module, Name, _}, _, _}, Own) when {Module, Name} =:= ?LOG_FUNCTION ->
-    maps:remove(is_logging, Own);
+    Own#{skips => ?LOG_FUNCTION}; % its handlers read settings and clocks, and send messages
+note({_, _, call, {pg, leave, _}, _, _}, #{terminates := true} = Own) ->
+    Own#{skips => {pg, leave}}; % that flushes nothing
 note({_, _, send, _, To, _}, #{terminates := true} = Own) ->
-    case is_service(To) orelse is_map_key(is_logging, Own) of
+    case is_service(To) of
         true -> Own;
         false -> Own#{terminate_sends => true}
     end;

@@ -15,15 +15,16 @@
 
 -type states() :: [quorate_tree:saved_state()].
 
-%% @doc Compares what `init' has returned twice before the exercise, and once after it.
+%% @doc Compares what `init' has returned twice before the exercise, and once after it. One
+%% field is enough to show the cause.
 -spec of_first_states(states(), states(), After :: states(), Options :: map()) ->
           [quorate_tree:problem()].
 of_first_states(First, Second, After, Options) ->
     [quorate_tree_report:problem(Path, Module, {state_from_outside, [state | Field]})
      || #{path := Path, module := Module, state := One} = Saved <- First,
         #{state := Two} <- at(Path, Second), #{state := Three} <- at(Path, After),
-        Field <- changed(quorate_tree_terms:mask({One, Two, Three})),
-        not is_taken(Field, taken(Saved, Options))].
+        [Field | _] <- [[Each || Each <- changed(quorate_tree_terms:mask({One, Two, Three})),
+                                 not is_taken(Each, taken(Saved, Options))]]].
 
 %% @doc Takes the facts of a start with these states. A supervisor may have passed a value on.
 -spec of_configuration(states(), quorate_tree_observer:facts(), Options :: map()) ->

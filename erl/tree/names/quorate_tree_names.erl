@@ -7,6 +7,7 @@
 
 -export([register_name/2, unregister_name/1, whereis_name/1, send/2]).
 -export([id/1, surroundings/0, while_checking/1, whereis/2, lookup/2, send/3, cast/3]).
+-export([is_other_tree/2, tree_of/1]).
 -export([lasting_relay/1, relay/1]).
 
 -include("../quorate_tree.hrl").
@@ -22,7 +23,8 @@
 -spec register_name(quorate_tree:name(), pid()) -> yes | no.
 register_name(Given, Pid) ->
     {Place, Name} = parse(Given),
-    case Place =:= own orelse quorate_tree_local_keys:may_register() of
+    case Place =:= own orelse surroundings() =:= check
+        orelse quorate_tree_local_keys:may_register() of
         true ->
             quorate_tree_name_table:register(Name, Pid);
         false ->
@@ -61,7 +63,7 @@ send(Given, Message) ->
 -spec id(term()) -> {ok, quorate:id()} | error.
 id(AnyId) -> quorate_node_table:id(quorate_input:id(AnyId)).
 
-%% @doc An isolated tree and a tree under test can reach no other, so all names are theirs.
+%% @doc An isolated tree can reach no other, so all names are its own.
 -spec surroundings() -> {sandbox, quorate:id()} | isolated | check | none.
 surroundings() ->
     case {whereis(quorate_inside), quorate_node_table:context(group_leader())} of
@@ -76,7 +78,26 @@ surroundings() ->
             isolated
     end.
 
-%% @doc Makes all names local for the calling process and its descendants, while the function runs.
+%% @doc A tree under test has no id. All names are its own, except those of a sandbox that exists.
+-spec is_other_tree(quorate:id(), target()) -> boolean().
+is_other_tree(Id, Target) ->
+    {_, Stack} = process_info(self(), current_stacktrace),
+    IsOwn = case quorate_tree_relay_protocol:holder(Target) of
+                {Pid, _} -> tree_of(Pid) =:= error;
+                none -> [Frame || {gen, start, _, _} = Frame <- Stack] =/= []
+            end,
+    not IsOwn andalso is_pid(whereis(quorate_sup))
+        andalso element(1, quorate_client:read(quorate, sandbox, [Id])) =:= ok.
+
+%% @doc Returns the tree of a local process.
+-spec tree_of(pid()) -> {ok, quorate:id()} | error.
+tree_of(Pid) ->
+    case process_info(Pid, group_leader) of
+        {_, Leader} -> if_tree(quorate_node_table:context(Leader));
+        undefined -> error
+    end.
+
+%% @doc Makes names local for the calling process and its descendants, while the function runs.
 -spec while_checking(fun(() -> Result)) -> Result.
 while_checking(Fun) ->
     ok = persistent_term:put(?MODULE, true),
@@ -164,6 +185,11 @@ parse({AnyId, Key}) ->
 parse(AnyId) ->
     unless_local(parse_id(AnyId)).
 
+unless_local({{check, Id}, Name}) ->
+    case is_other_tree(Id, {name, Name}) of
+        true -> {{other, Id}, Name};
+        false -> {own, Name}
+    end;
 unless_local({Place, Name}) ->
     case quorate_tree_local_keys:holder({name, Name}) of
         none -> {Place, Name};
@@ -173,7 +199,8 @@ unless_local({Place, Name}) ->
 parse_id(AnyId) ->
     case {id(AnyId), surroundings()} of
         {error, _} -> error({badarg, {id, AnyId}});
-        {{ok, Id}, Own} when Own =:= {sandbox, Id}; Own =:= isolated; Own =:= check -> {own, Id};
+        {{ok, Id}, Own} when Own =:= {sandbox, Id}; Own =:= isolated -> {own, Id};
+        {{ok, Id}, check} -> {{check, Id}, Id};
         {{ok, Id}, _} -> {{other, Id}, Id}
     end.
 
@@ -184,6 +211,14 @@ is_checking(Pid) when is_pid(Pid), node(Pid) =:= node() ->
                                                       end;
 is_checking(_) ->
     false.
+
+if_tree({ok, Id, _}) ->
+    case quorate_node_table:is_tree(Id) of
+        true -> {ok, Id};
+        false -> error
+    end;
+if_tree(error) ->
+    error.
 
 send_here(undefined, _) -> undefined;
 send_here(Pid, Message) -> Pid ! Message, Pid.

@@ -15,7 +15,7 @@
 %% Monitoring a pid of another cluster, or sending to it, would connect to its node.
 -module(quorate_tree_origin).
 
--export([open/3, stored/1]).
+-export([open/3]).
 
 -export_type([origin/0]).
 
@@ -24,7 +24,7 @@
 -type origin() :: #{cluster => integer(), lineage => integer(), birth => integer(),
                     restored_at => integer(), vm => term(), is_back => boolean(),
                     restored => {atom(), integer()},              % the sandbox's option
-                    is_permanent => boolean(), had_waits => true, % see quorate_tree_carry
+                    had_waits => true,                            % see quorate_tree_carry
                     timers_held => UnixMs :: integer()}. % see quorate_tree_hold
 
 %% @doc With `true' the result has to be written, since the next start may not know why.
@@ -32,7 +32,7 @@
           {MustWrite :: boolean(), quorate_tree_value:value()}.
 open({?TAG, Format, #{root := Root} = Stored}, Given, Options) ->
     Old = maps:get(origin, Stored, #{}),
-    New = maps:merge(Old, stored(Given)),
+    New = maps:merge(Old, maps:remove(is_back, Given)),
     Differs = fun(Key) -> is_map_key(Key, Old) andalso map_get(Key, Old) =/= map_get(Key, New) end,
     IsSuccessor = maps:get(lineage, Old, 0) =/= 0 andalso not Differs(lineage),
     IsElsewhere = Differs(restored_at) orelse Differs(cluster) andalso not IsSuccessor,
@@ -58,10 +58,6 @@ open({?TAG, Format, #{root := Root} = Stored}, Given, Options) ->
             end,
     {IsBack andalso Fitted =/= Stored,
      {?TAG, Format, maps:remove(is_asleep, Awake#{origin => New})}}.
-
-%% @doc Leaves out what describes only this start.
--spec stored(origin()) -> origin().
-stored(Origin) -> maps:without([is_back, is_permanent], Origin).
 
 %% Internals
 

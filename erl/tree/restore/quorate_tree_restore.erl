@@ -216,9 +216,9 @@ put_back(Tree, Which) ->
 %% From then on an exit of the root is its own decision.
 announce(Path, Job, Wrapper) ->
     fun(State) ->
+            ok = quorate_tree_trace:mark({restored, Path}), % what follows isn't the user's work
             Result = Job(State),
             ok = quorate_tree_after_start:release(),
-            ok = quorate_tree_trace:mark({restored, Path}),
             _ = Path =:= [] andalso (Wrapper ! {?TAG, root_restored}),
             Result
     end.

@@ -212,7 +212,10 @@ job(#proc{pid = Pid, rule = Rule}, Given, #tree{is_idle = IsIdle, options = Opti
                {_, true} -> Given;
                _ -> state
            end,
-    {Pid, fun(State) -> {Then, quorate_tree_process:read(Rule, Mode, State)} end}.
+    {Pid, fun(State) ->
+                  Reading = quorate_tree_process:read(Rule, Mode, State),
+                  {Then, Reading#{exposure => quorate_tree_exposure:read(is_tuple(Mode))}}
+          end}.
 
 guarded(Fun, Tree) ->
     try
@@ -274,7 +277,7 @@ turns(#tree{options = Options} = Tree, Last) ->
 
 %% The busy servers of the last attempt stop after their present turns.
 attempt(Tree, {Slow, Busy}, Before, Until) ->
-    case await_slow(Slow -- busy(Busy), Busy, quorate_deadline:in(?SLOW_MS), Until) of
+    case await_slow(Slow -- busy(Busy), Busy, quorate_deadline:in(?SLOW_MS), Until, Tree) of
         {ok, Held} ->
             Ms = ?FREEZE_MS + length(servers(Tree)) div 50,
             Limits = #{stop => quorate_deadline:in(Ms), read => Until, additions => ?ADDITIONS},
@@ -305,7 +308,7 @@ busy(Freeze) ->
     [Pid || Pid <- quorate_freeze:pids(Freeze), not quorate_freeze:is_held(Pid, Freeze)].
 
 %% One slow process waits for another only until `Release', since that one may hang.
-await_slow(New, Before, Release, Until) ->
+await_slow(New, Before, Release, Until, Tree) ->
     {Result, Freeze} = quorate_freeze:add(New, quorate_deadline:in(?STEP_MS), Before),
     Now = quorate_deadline:now_ms(),
     receive
@@ -315,9 +318,31 @@ await_slow(New, Before, Release, Until) ->
             Now >= Until -> {timeout, Freeze};
             Result =:= ok -> {ok, Freeze};
             Now >= Release ->
-                await_slow([], quorate_freeze:thaw_held(Freeze), Now + ?SLOW_MS, Until);
-            true -> await_slow([], Freeze, Release, Until)
+                ok = tell_stalled(busy(Freeze), Tree),
+                await_slow([], quorate_freeze:thaw_held(Freeze), Now + ?SLOW_MS, Until, Tree);
+            true -> await_slow([], Freeze, Release, Until, Tree)
         end
+    end.
+
+%% For quorate_tree_deadlock.
+tell_stalled(Busy, #tree{wrapper = Wrapper} = Tree) ->
+    Stalled = [{Pid, called(Proc)} || #proc{pid = Pid} = Proc <- quorate_tree_walk:procs(Tree),
+                                      lists:member(Pid, Busy)],
+    Wrapper ! {?TAG, {stalled, Stalled}},
+    ok.
+
+%% A call has a monitor that the trace leaves out.
+called(#proc{pid = Pid, reading = Reading}) ->
+    Items = case Reading of #{waits := #{items := All}} -> All; _ -> [] end,
+    Read = [To || {How, _, _, {_, Handles, _}} <- Items,
+                  quorate_tree_value:type(How) =:= monitor, {To, _} <- Handles],
+    case process_info(Pid, [current_stacktrace, monitors]) of
+        [{_, Stack}, {_, Monitors}] ->
+            Others = Read ++ quorate_tree_collector:monitors(Pid),
+            [sandbox || {quorate_owner_call, _, _, _} <- Stack]
+                ++ ([To || {process, To} <- Monitors] -- Others);
+        undefined ->
+            []
     end.
 
 servers(Tree) ->

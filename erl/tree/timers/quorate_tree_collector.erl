@@ -10,7 +10,7 @@
 -behaviour(gen_server).
 
 -export([during/1, follow/1, release/0, is_following/0, take/0, tell/1, crashes/1]).
--export([observe/1, catch_up/0]).
+-export([observe/1, catch_up/0, monitors/1]).
 -export([start_link/0, init/1, handle_call/3, handle_cast/2, handle_info/2, terminate/2]).
 -export([work_for/1]).
 
@@ -115,6 +115,10 @@ tell(News) -> gen_server:cast(?MODULE, {self(), News}).
 -spec crashes(Wrapper :: pid()) -> quorate_tree_crashes:counts().
 crashes(Wrapper) -> ask({crashes, Wrapper}, #{}).
 
+%% @doc Returns what a process has begun to monitor since it last took its events.
+-spec monitors(pid()) -> [term()].
+monitors(Pid) -> ask({monitors, Pid}, []).
+
 -spec start_link() -> gen_server:start_ret().
 start_link() ->
     gen_server:start_link({local, ?MODULE}, ?MODULE, [],
@@ -138,6 +142,9 @@ handle_call({follow, Wrapper}, {Pid, _}, #state{wrappers = Wrappers} = State) ->
 handle_call({observe, Patterns}, {Pid, _}, #state{trace = Trace, observers = Observers} = State) ->
     _ = quorate_tree_trace:put_patterns(Patterns, Trace),
     {reply, Trace, State#state{observers = watch(Pid, Patterns, Observers)}};
+handle_call({monitors, Pid}, _, State) ->
+    #events{waits = Waits} = events(Pid, State),
+    {reply, [To || #wait{how = monitor, to = To} <- maps:values(Waits)], State};
 handle_call(catch_up, _, State) ->
     {reply, ok, State};
 handle_call({take, IsFollowed}, {Pid, _}, #state{trace = Trace, patterns = Patterns} = State) ->
@@ -295,7 +302,8 @@ give(Pid, Ref, #wait{how = send_after, to = Name} = Wait, State)
   when is_atom(Name), Name =/= undefined ->
     give(Pid, Ref, Wait#wait{to = whereis(Name)}, State);
 give(Pid, Ref, #wait{how = send_after, to = To} = Wait, State) when is_pid(To), To =/= Pid ->
-    put_events(To, quorate_tree_events:put(Ref, Wait#wait{how = given}, events(To, State)), State);
+    Given = Wait#wait{how = given, giver = Pid},
+    put_events(To, quorate_tree_events:put(Ref, Given, events(To, State)), State);
 give(_, _, _, State) ->
     State.
 

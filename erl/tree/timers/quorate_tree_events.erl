@@ -26,6 +26,14 @@ add({_, _, call, {proc_lib, init_ack, _}, _, Now}, Events) ->
     Events#events{started = Now};
 add({_, _, call, {rand, seed, _}, How, _}, Events) when How =:= seeded; How =:= unseeded ->
     Events#events{generator = How};
+add({_, _, call, {'Elixir.Registry', dispatch, _}, Registry, _}, Events) when is_atom(Registry) ->
+    hint({local_dispatch, [Registry]}, Events); % quorate_tree_advice looks at the registry
+add({_, _, call, {'Elixir.Registry', lookup, _}, {[Registry, _], Caller}, _}, Events)
+  when is_atom(Registry) ->
+    case caller(Caller) of % only `check/3' traces this
+        user -> hint({local_dispatch, [Registry]}, Events);
+        _ -> Events
+    end;
 add({_, _, call, ?LOOP_FUNCTION, Loop, _}, Events) ->
     Events#events{loop = quorate_tree_otp:loop(Loop)};
 add({_, _, call, Function, {Args, Caller}, Now}, #events{calls = Calls} = Events)
@@ -202,12 +210,19 @@ effect({pg, Name, [Scope, Group, Members]}, _, _, {Pid, _, _}) ->
         {_, join} -> subscription({Scope, Group, others}, none);
         {_, leave} -> {{Scope, Group, others}, removed}
     end;
+effect({net_kernel, monitor_nodes, [IsOn | Options]}, ok, _, _) ->
+    node_monitor(IsOn, Options -- [[]]);
+effect({erlang, monitor_node, [Node, IsOn | _]}, _, _, _) ->
+    node_monitor(IsOn, Node);
 effect(_, _, _, _) ->
     none.
 
 tag(MonitorOptions) -> proplists:get_value(tag, MonitorOptions, 'DOWN').
 
 subscription(Key, Detail) -> {Key, #wait{how = {lost, registry_key}, detail = Detail}}.
+
+node_monitor(true, Which) -> {{monitor, nodes, Which}, #wait{how = {lost, node_monitor}}};
+node_monitor(_, Which) -> {{monitor, nodes, Which}, removed}.
 
 with_history(Pid, #wait{how = How, to = To, message = Message}, #events{history = History} = Events)
   when ?IS_TIMER(How), To =:= Pid orelse is_atom(To) ->

@@ -21,8 +21,8 @@
                 {timer, send_interval}, {timer, apply_after}, {timer, apply_interval},
                 {timer, apply_repeatedly}, {timer, exit_after}, {timer, kill_after},
                 {'Elixir.Registry', register}, {'Elixir.Registry', unregister}, {pg, join},
-                {pg, leave}, {'Elixir.Registry', update_value},
-                {'Elixir.Registry', unregister_match}]).
+                {pg, leave}, {net_kernel, monitor_nodes}, {erlang, monitor_node},
+                {'Elixir.Registry', update_value}, {'Elixir.Registry', unregister_match}]).
 -define(TASKS, [async, async_nolink, start_child]).
 
 %% @doc Makes the calling process a tracer.
@@ -61,6 +61,10 @@ patterns() ->
         ++ [{{?TASK_SUPERVISOR, Name, Arity}, [{'_', [], [{message, false}, {return_trace}]}]}
             || Name <- ?TASKS, code:ensure_loaded(?TASK_SUPERVISOR) =:= {module, ?TASK_SUPERVISOR},
                Arity <- lists:seq(2, 5), erlang:function_exported(?TASK_SUPERVISOR, Name, Arity)]
+        ++ [{{'Elixir.Registry', dispatch, Arity},
+             [{['$1' | lists:duplicate(Arity - 1, '_')], [], [{message, '$1'}]}]}
+            || code:ensure_loaded('Elixir.Registry') =:= {module, 'Elixir.Registry'},
+               Arity <- [3, 4]]
         ++ [{{erlang, monitor, 2}, [{[Type, '_'], [], Call} || Type <- [process, port]]},
             {{erlang, spawn_opt, 4}, [{['_', '_', '_', '$1'], [], SpawnOptions}]},
             {{erlang, monitor, 3}, [{[process, '_', Options], [], Call}

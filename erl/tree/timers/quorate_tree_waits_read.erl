@@ -24,6 +24,7 @@
 %% they belong to an item. `tied' has the processes with a link, or a monitor that isn't carried.
 -type reading() :: #{items := [item()], history := map(), own := #{reference() => true},
                      tied := #{term() => true}, deadlines := #{Type :: term() => integer()},
+                     periods => #{reference() => Ms :: integer()},
                      hints := [quorate_tree_value:problem()], atom() => term()}.
 
 -define(KEY, '$quorate_tree_waits').
@@ -161,6 +162,7 @@ read(Mode, FirstMonitors, Timeouts, #known{waits = Seen} = Updated) ->
                             ++ [Ref || {_, #wait{message = Term}} <- Timers,
                                        Ref <- quorate_tree_events:tokens(Term)]
                             ++ Known#known.dead_monitors ++ Known#known.ended, true),
+      periods => periods(Timers, Known#known.history),
       deadlines => maps:from_list([{Type, Due + Offset}
                                    || {Due, _, _, #wait{how = behaviour, message = Type}}
                                           <- Sorted]),
@@ -228,7 +230,7 @@ listen() ->
 -spec sent() -> [{To :: term(), Hash :: integer()}].
 sent() ->
     _ = put(?CAUSE, hd(get(?CAUSE))),
-    ok = quorate_tree_trace:mark({cause, none}, false),
+    ok = quorate_tree_trace:mark({cause, none}, is_checked()),
     {Known, #events{sent = Sent}} = update(),
     ok = keep(Known),
     case Sent of
@@ -279,6 +281,9 @@ cancel(Ref, Wait) ->
 
 %% Internals: the trace
 
+%% `check/3' watches all sends.
+is_checked() -> quorate_tree_names:surroundings() =:= check.
+
 take_if_followed() ->
     case quorate_tree_collector:is_following() of
         true -> quorate_tree_collector:take();
@@ -288,7 +293,7 @@ take_if_followed() ->
 %% Tells the collector what the next timers succeed. A timer of `init' may start a loop by a
 %% message, so the sends of its first handling are traced too.
 mark_cause(Event, sends, Unseen) ->
-    ok = quorate_tree_trace:mark({sent, none}, false),
+    ok = quorate_tree_trace:mark({sent, none}, is_checked()),
     mark_cause(Event, unknown, Unseen);
 mark_cause(Event, Last, Unseen) ->
     Cause = case Event of
@@ -328,17 +333,24 @@ add_events(#events{waits = New, removed = Removed, ended = Ended} = Events,
     Gone = maps:intersect(Removed, Waits),
     Cancel = fun(Key, Wait, Acc) -> quorate_tree_events:canceled(Wait, map_get(Key, Removed), Acc)
              end,
+    Undone = [{init_repeats, []} || Wait <- maps:values(Gone), returns(Wait, Known)],
     History = maps:fold(Cancel, Known#known.history, Gone),
     Known#known{waits = maps:merge(maps:without(maps:keys(Gone), Waits), New),
                 ended = references(Gone) ++ Ended ++ Known#known.ended,
                 dead_monitors = dead_monitors(Gone, Events#events.demonitored, Known),
                 older = [Events#events.older | Known#known.older] -- [none],
-                hints = lists:usort(Events#events.hints ++ Known#known.hints),
+                hints = lists:usort(Events#events.hints ++ Undone ++ Known#known.hints),
                 is_unseeded = case Events#events.generator of
                                   unchanged -> Known#known.is_unseeded;
                                   How -> How =:= unseeded
                               end,
                 history = quorate_tree_init_timers:merge(History, Events#events.history)}.
+
+%% Whether the next `init' would undo the end of this wait.
+returns(#wait{how = first_monitor, to = To, detail = none}, _) ->
+    not is_pid(To) orelse node(To) =/= node() orelse is_process_alive(To);
+returns(#wait{how = {lost, _}, began = Began}, #known{started = Started}) -> Began < Started;
+returns(_, _) -> false.
 
 with_offset(#known{offset = Before} = Known) ->
     Monotonic = erlang:monotonic_time(microsecond),
@@ -429,6 +441,14 @@ is_mail(Message, _) -> quorate_tree_otp:is_mail(Message).
 %% `terminate' may stop a process of the sandbox, and wait for its `DOWN'.
 is_local(To) -> not is_pid(To) orelse node(To) =:= node() andalso is_process_alive(To).
 
+periods(Timers, #{successors := _} = History) ->
+    maps:from_list(
+      [{Ref, Due - quorate_tree_events:due(Began, 0)}
+       || {Ref, #wait{message = Message, began = Began, due = Due}} <- Timers,
+          quorate_tree_init_timers:is_loop(quorate_tree_init_timers:kind(Message), History)]);
+periods(_, _) ->
+    #{}.
+
 cancel_at_exit([]) -> ok;
 cancel_at_exit(Timers) -> quorate_tree_collector:tell({named, Timers}).
 
@@ -448,8 +468,10 @@ losses(Running, _, #known{durable = #{}, begun = Begun}) ->
                      Reason <- loss(Wait#wait{message = none}, [], #{})];
 losses(Running, Awaited, #known{started = Started, history = History}) ->
     [{Reason, []} || {_, #wait{began = Began} = Wait} <- Running, Began > Started,
-                     Reason <- loss(Wait, Awaited, History)]
-        ++ [{too_many, [kinds_of_timers]} || #{init := _, is_full := true} <- [History]].
+                     Reason <- loss(Wait, Awaited, History)] ++ overflow(History).
+
+overflow(#{init := _, is_full := true}) -> [{too_many, [kinds_of_timers]}];
+overflow(_) -> [].
 
 %% A timer of `init' that runs at each start also repeats what it has begun.
 loss(#wait{how = {lost, Reason}, message = {Cause}}, Awaited, History) ->
@@ -461,6 +483,11 @@ loss(#wait{how = {lost, Reason}, message = {Cause}}, Awaited, History) ->
     end;
 loss(#wait{how = {lost, Reason}}, _, _) ->
     [Reason];
+loss(#wait{how = given, giver = Pid}, _, _) when is_pid(Pid) ->
+    case is_process_alive(Pid) of
+        true -> []; % a server reports that timer itself
+        false -> [timer_from_task]
+    end;
 loss(#wait{how = How} = Wait, _, _) ->
     case ?IS_TIMER(How) andalso not is_own(Wait) of
         true -> [timer_for_other];

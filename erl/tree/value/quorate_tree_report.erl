@@ -22,11 +22,9 @@
 info(Tree, Rollbacks, Host) ->
     Procs = lists:keysort(1, quorate_tree_walk:list(Tree)),
     #{children => [child(Path, Proc, Host) || {Path, Proc} <- Procs],
-      not_carried => problems(Procs), rollbacks => Rollbacks,
-      hints => [problem(Path, Module, Hint)
-                || {Path, #proc{module = Module, hints = Hints} = Proc} <- Procs,
-                   Hint <- Hints ++ unlinked(Proc, Tree)]
-               ++ rules(Tree),
+      not_carried => quorate_tree_advice:for_tree(problems(Procs), Tree#tree.options),
+      rollbacks => Rollbacks,
+      hints => quorate_tree_advice:for_tree(hints(Procs, Tree) ++ rules(Tree), Tree#tree.options),
       interrupted => interrupted(Procs, Tree),
       awake => [#{path => Path, module => Module, reason => Reason}
                 || {Path, #proc{module = Module} = Proc} <- Procs, Reason <- awake(Proc)],
@@ -51,7 +49,7 @@ problem(Path, Module, {Reason, Field}) ->
 -spec summary(#tree{}) -> summary().
 summary(Tree) ->
     Procs = quorate_tree_walk:list(Tree),
-    {not_carried([Each || {_, #proc{problems = [_ | _]}} = Each <- Procs]),
+    {not_carried([Each || {_, #proc{problems = [_ | _]}} = Each <- Procs], Tree#tree.options),
      case set_aside(Tree, Procs) of
          [{Path, message, #{module := Module}} | _] ->
              text(subject(Path, Module, []), "a message on which it exits after each restore");
@@ -110,10 +108,16 @@ unlinked(#proc{problems = [], rule = Rule} = Proc, #tree{options = Options}) whe
 unlinked(_, _) ->
     [].
 
+hints(Procs, Tree) ->
+    [problem(Path, Module, Hint)
+     || {Path, #proc{module = Module} = Proc} <- Procs,
+        Hint <- quorate_tree_advice:of_process(Proc) ++ unlinked(Proc, Tree)].
+
 waits(Types, Procs, Host) ->
-    [(wait(Type, Due, message(How, Bytes), Host))#{path => Path, module => Module}
-     || {Path, #proc{module = Module, reading = #{waits := #{items := Items}}}} <- Procs,
-        {How, Due, _, {Bytes, _, _}} <- Items, Type <- Types,
+    [maps:merge(wait(Type, Due, message(How, Bytes), Host),
+                (quorate_tree_advice:period(Item, Waits))#{path => Path, module => Module})
+     || {Path, #proc{module = Module, reading = #{waits := #{items := Items} = Waits}}} <- Procs,
+        {How, Due, _, {Bytes, _, _}} = Item <- Items, Type <- Types,
         Type =:= quorate_tree_value:type(How)].
 
 members(Procs) ->
@@ -164,15 +168,19 @@ set_aside(#tree{aside = Aside}, Procs) ->
                                                 quorate_tree_value:has_state(Entry)].
 
 %% Tasks end soon, so any other problem says more.
-not_carried([{_, #proc{kind = task}} | [_ | _] = Others]) ->
-    not_carried(Others);
-not_carried([{Path, #proc{module = Module, problems = [{Reason, Field} | _]}} | _]) ->
-    text(subject(Path, Module, Field), remedy(Reason, Field));
-not_carried([]) ->
+not_carried([{_, #proc{kind = task}} | [_ | _] = Others], Options) ->
+    not_carried(Others, Options);
+not_carried([{Path, #proc{module = Module, problems = [{Reason, Field} | _]}} | _], Options) ->
+    text(subject(Path, Module, Field),
+         quorate_tree_advice:with_option(remedy(Reason, Field), {Reason, Field}, Options));
+not_carried([], _) ->
     <<>>.
 
-left_out([{Path, #proc{module = Module, hints = [{Reason, Field} | _]}} | _]) ->
-    text(subject(Path, Module, []), remedy(Reason, Field));
+left_out([{Path, #proc{module = Module, hints = [{Reason, Field} | More]} = Proc} | Rest]) ->
+    case quorate_tree_advice:remedy(Reason) of
+        none -> text(subject(Path, Module, []), remedy(Reason, Field));
+        _ -> left_out([{Path, Proc#proc{hints = More}} | Rest])
+    end;
 left_out([_ | Rest]) -> left_out(Rest);
 left_out([]) -> <<>>.
 
@@ -313,6 +321,10 @@ remedy(untracked_timer, _) ->
     "this timer is lost in a move; use send_after to the process itself, or an adapter";
 remedy(timer_for_other, _) ->
     "a timer for another process is lost in a move; let that process set the timer for itself";
+remedy(timer_from_task, _) ->
+    "a timer that a task has set for it is lost in a move; let the server set that timer itself";
+remedy(node_monitor, _) ->
+    "monitoring nodes after init ends in a move; call monitor_nodes in init";
 remedy(timer_module, _) ->
     "what the module timer starts after init is lost in a move; use send_after to self()";
 remedy(left_out, [monitor, _]) ->
@@ -336,7 +348,7 @@ remedy(exits_before_restore, _) ->
     "it exits before its state is restored; start that work with Quorate.Tree.send_after/2";
 remedy(sends_before_restore, _) ->
     "it sends messages before its state is restored, at each start; start that work with "
-    "Quorate.Tree.send_after/2";
+    "Quorate.Tree.after_start/1";
 remedy(timer_before_restore, _) ->
     "init sets a timer for a fixed time, which may come before its state is restored; use "
     "Quorate.Tree.send_after/2";
@@ -364,7 +376,10 @@ remedy(differs, _) ->
 remedy(not_in_checkpoint, _) ->
     "a default checkpoint lacks it; switch while it is empty, or mark it as fresh";
 remedy(Type, _) ->
-    has(Type) ++ "; give the child an adapter, or mark it as fresh".
+    case quorate_tree_advice:remedy(Type) of
+        none -> has(Type) ++ "; give the child an adapter, or mark it as fresh";
+        Advice -> Advice
+    end.
 
 has(pid) -> "it has the pid of a process that is linked, spawned or out of reach";
 has(port) -> "it has a port or socket";

@@ -30,21 +30,21 @@ after_exit(_, _, Entry) ->
 
 %% The likeliest comes first. A countdown stops on a later message than the saved one.
 causes({Kind, _} = Last, Items, Entry) ->
-    History = quorate_tree_waits_stored:history(Entry),
+    History = history(Entry),
     Prints = [{Item, quorate_tree_init_timers:fingerprint(message(Item))} || Item <- Items],
     [Item || {Item, Print} <- Prints, Print =:= Last]
         ++ [Item || {Item, {Same, _}} <- Prints, Same =:= Kind]
         ++ [Item || Item <- Items, Later <- quorate_tree_init_timers:chain(message(Item), History),
                     erlang:phash2(Later) =:= Kind].
 
-message({machine, _, _, Packed}) -> element(1, quorate_tree_handles:unpack(Packed, #{}));
-message({interval, _, _, Packed}) -> element(2, quorate_tree_handles:unpack(Packed, #{}));
-message({_, _, _, Packed}) -> quorate_tree_handles:unpack(Packed, #{}).
+message({machine, _, _, Packed}) -> element(1, decode(Packed));
+message({interval, _, _, Packed}) -> element(2, decode(Packed));
+message({_, _, _, Packed}) -> decode(Packed).
 
 spend([], Now, Entry) ->
     Entry#{failed_at => Now};
 spend([{How, _, _, _} = Item | _], _, #{pending := Items} = Entry) ->
-    Before = quorate_tree_waits_stored:history(Entry),
+    Before = history(Entry),
     Hash = quorate_tree_init_timers:hash(message(Item)),
     History = case How of
                   _ when is_map_key(begun, Before) ->
@@ -55,3 +55,9 @@ spend([{How, _, _, _} = Item | _], _, #{pending := Items} = Entry) ->
               end,
     Entry#{pending := lists:delete(Item, Items),
            history => term_to_binary(History, [{minor_version, 2}])}.
+
+history(#{history := Bytes}) -> decode(Bytes);
+history(#{}) -> #{}.
+
+decode({Bytes, _}) -> decode(Bytes);
+decode(Bytes) -> quorate_etf:decode(Bytes).

@@ -78,8 +78,9 @@ finish({reply, #call{from = From, request = Request}, Result}, #wrapper{host = H
 %% Internals
 
 result(info, info, #wrapper{tree = Tree, rollbacks = Rollbacks, host = Host} = Wrapper) ->
-    #{awake := Awake} = Info = quorate_tree_report:info(Tree, Rollbacks, Host),
-    {ok, Info#{awake := quorate_tree_running:awake(Wrapper) ++ Awake}};
+    #{awake := Awake, hints := Hints} = Info = quorate_tree_report:info(Tree, Rollbacks, Host),
+    {ok, Info#{awake := quorate_tree_running:awake(Wrapper) ++ Awake,
+               hints := quorate_tree_deadlock:hints() ++ Hints}};
 result(checkpoint, checkpoint, #wrapper{tree = Tree} = Wrapper) ->
     result(checkpoint, {ok, quorate_tree_jobs:witnesses(Tree)}, Wrapper);
 result(checkpoint, {ok, _}, #wrapper{is_too_large = true, host = {_, _} = Host}) ->

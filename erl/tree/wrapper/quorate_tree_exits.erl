@@ -3,7 +3,7 @@
 %% @doc What carried messages mean for the end of a tree. A part of quorate_tree_wrapper.
 -module(quorate_tree_exits).
 
--export([must_stay/0, reason/3, during_start/3, store_crashes/2, drop_saved/2]).
+-export([must_stay/0, reason/3, during_start/3, store_crashes/2, store_exit/4, drop_saved/2]).
 
 -include("../quorate_tree.hrl").
 
@@ -61,6 +61,23 @@ store_crashes({?TAG, Format, Map}, Host) ->
             _ = quorate_tree_host:write({?TAG, Format, Map#{crashes => Counts}}, ?WRITE_MS, Host),
             ok
     end.
+
+%% @doc As {@link store_crashes/2}. A permanent root that has stopped on a saved timer must not get
+%% that timer again.
+-spec store_exit(Reason :: term(), #tree{} | undefined, quorate_tree_value:value(),
+                 quorate_tree_host:host()) -> ok.
+store_exit(Reason, #tree{root = Root}, {?TAG, Format, #{root := #{pending := All} = Old} = Map},
+           Host) ->
+    How = case quorate_spec:restarts(transient, Reason) of true -> failed; false -> stopped end,
+    case quorate_tree_spent:after_exit(How, Root, Old) of
+        #{pending := Left} = Entry when Left =/= All ->
+            _ = quorate_tree_host:write({?TAG, Format, Map#{root := Entry}}, ?WRITE_MS, Host),
+            ok;
+        _ ->
+            store_crashes({?TAG, Format, Map}, Host)
+    end;
+store_exit(_, _, Value, Host) ->
+    store_crashes(Value, Host).
 
 %% @doc After the last snapshot: what it has must not be handled here as well.
 -spec drop_saved(#tree{}, quorate_tree_host:host()) -> ok.

@@ -261,7 +261,12 @@ unless_exited(Wrapper) ->
 -spec leave(term(), #wrapper{}) -> no_return().
 leave(Reason, Wrapper) ->
     #wrapper{saved = Saved} = abandon(leaving, Reason, Wrapper),
-    ok = quorate_tree_exits:store_crashes(Saved, Wrapper#wrapper.host),
+    ok = case Wrapper of
+             #wrapper{ending = #{restart := permanent}, tree = Tree, host = Host} ->
+                 quorate_tree_exits:store_exit(Reason, Tree, Saved, Host);
+             #wrapper{host = Host} ->
+                 quorate_tree_exits:store_crashes(Saved, Host)
+         end,
     finish(Reason).
 
 -spec finish(term()) -> no_return().

@@ -220,6 +220,9 @@ notice({abandoned, _} = Event, Wrapper) ->
 notice({used, Pid, How}, #wrapper{host = Host} = Wrapper) ->
     ok = quorate_tree_runner:used(Pid, How, Host),
     Wrapper;
+notice({stalled, Servers}, Wrapper) ->
+    ok = quorate_tree_deadlock:explain(Servers, Wrapper),
+    Wrapper;
 notice({fetch, Job, What}, Wrapper) ->
     quorate_tree_jobs:fetch(Job, What, Wrapper);
 notice({ran, Ref, Result}, Wrapper) ->

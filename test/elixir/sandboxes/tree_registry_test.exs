@@ -84,6 +84,32 @@ defmodule Quorate.TreeRegistryTest do
     assert {:ok, %{warnings: []}} = Quorate.Tree.check({Room, "x"}, [], exercise)
   end
 
+  test "check/3 reaches another tree, and finds calls without the alias" do
+    start_supervised!({Registry, keys: :unique, name: @names})
+    create("neighbor", {Room, "neighbor"})
+    assert hints(fn -> Room.run("x", :seen) end) == []
+    assert hints(fn -> Room.run("x", fn -> Room.run("neighbor", :seen) end) end) == [:calls_tree]
+    plain = {:via, Elixir.Registry, {@names, "x"}}
+    assert hints(fn -> GenServer.call(plain, :seen) end) == [:bypasses_quorate]
+  end
+
+  test "a duplicate registry gets a hint, unless it belongs to PubSub" do
+    start_supervised!({Registry, keys: :unique, name: @names})
+    start_supervised!({Registry, keys: :duplicate, name: Topics})
+    start_supervised!({Registry, keys: :duplicate, name: Bus, meta: [pubsub: :adapter]})
+    publish = fn key, to -> Room.run(key, fn -> Registry.dispatch(to, "news", & &1) end) end
+    assert hints(fn -> publish.("x", Topics) end) == [:local_dispatch]
+    assert hints(fn -> publish.("x", Bus) end) == []
+    create("publisher", {Room, "publisher"})
+    publish.("publisher", Topics)
+    assert {:ok, %{hints: [%{field: [Topics]}]}} = Quorate.Tree.info("publisher")
+  end
+
+  defp hints(exercise) do
+    {:ok, report} = Quorate.Tree.check({Room, "x"}, [durable: true], fn _ -> exercise.() end)
+    Enum.map(report.hints, & &1.reason)
+  end
+
   test "check/3 reports a deferred reply, unless its request is exempt" do
     start_supervised!({Registry, keys: :unique, name: @names})
     check = &Quorate.Tree.check({Room, "x"}, [save_calls: &1], fn _ -> Room.run("x", &2) end)

@@ -222,7 +222,7 @@ hints_about_sources(Config) -> on_node(Config, fun() ->
                      receive {started, Pid} -> ?assert(is_process_alive(Pid)) end,
                      Write(Root)
                  end)),
-    ?assertEqual([], check(Children, #{children => #{a => fresh}}, Write)),
+    ?assertEqual([{fresh_init_sends, []}], check(Children, #{children => #{a => fresh}}, Write)),
     rules(#{a => {from_init, [header]}}),
     ?assertEqual([{sends_before_restore, []}], check(Children, #{}, fun(_) -> ok end))
 end).

@@ -101,7 +101,7 @@ a_stop_spends_its_timer(Config) -> on_node(Config, fun() ->
          [seen(a, {over, N}) || N <- [1, 2, 1]],
          ?assertMatch({[_, {over, 1}], [{over, 2}], []}, {state(a), awaited(), aside()}),
          ?assertEqual([{a, {canceled, x, true}}], flush())
-     end || Spec <- [[Child]]]
+     end || Spec <- [[Child], Child#{restart => permanent}]]
 end).
 
 another_stop_spends_no_timer(Config) -> on_node(Config, fun() ->

@@ -25,7 +25,7 @@ all() -> [{group, workers}, {group, restores}, {group, holds}, {group, takeovers
 
 groups() ->
     [{workers, [], [moves_and_drains, an_evicted_tree_wakes, an_isolated_tree]},
-     {restores, [], [backups]},
+     {restores, [], [a_restored_sleeper_counts_its_time_once, backups]},
      {holds, [], [restores_hold_overdue_timers]},
      {takeovers, [], [a_takeover]},
      {durable, [], [work_on_the_old_node, a_durable_tree, durable_backups]},
@@ -113,6 +113,23 @@ restores_hold_overdue_timers(Config) ->
     _ = ct_rollbacks:backup(["restore", "--cluster", Cluster, "--hold-timers", "--yes"],
                             [{member, Member} | Config]),
     on(worker("held_worker", [{members, [Member]} | Config]), Look).
+
+%% The time between the restore and the first start must not be added to the deadline.
+a_restored_sleeper_counts_its_time_once(Config) ->
+    [First | _] = ?config(workers, Config),
+    on(First, fun() ->
+        create([child(a)], #{tree => ?WAKES}),
+        {ok, ok} = saved(a, [{timer, ?HOUR, close}]),
+        true = ct_trees:sleep()
+    end),
+    Old = [{member, hd(?config(members, Config))} | Config],
+    _ = ct_rollbacks:backup(["create"], Old),
+    on(First, fun ct_trees:remove/0),
+    _ = ct_rollbacks:backup(["restore", "--sandbox", "tree", "--yes"], Old),
+    Restored = os:system_time(millisecond),
+    timer:sleep(1000),
+    ?assertMatch(Late when Late < 50,
+                 on(First, fun() -> [] = state(a), due() end) - Restored - ?HOUR).
 
 a_durable_tree(Config) -> on_workers(Config, fun([First, Second]) ->
     [begin

@@ -6,7 +6,7 @@ defmodule Quorate.Case.Trees do
   # The hints of `Quorate.Tree.info/1` that name something which a restore leaves out.
   @left_out ~w(absent_process callback_module generator heir hidden_timeouts left_out registry_key
                timer_for_other timer_module too_large too_many untracked_timer key_refused
-               spawned_holder timer_starts_over)a
+               spawned_holder timer_starts_over node_monitor timer_from_task)a
 
   @doc "Returns the sandbox that a helper's arguments name, or `nil` if they name a server."
   @spec id(atom(), term()) :: binary() | nil

@@ -56,8 +56,8 @@ defmodule Quorate.Tree.Registry do
   The other functions of `Registry` exist here too, but see only the processes of this node.
   `Quorate.Supervisor.child_ids/1` lists the trees of the cluster.
 
-  With `:isolation`, and in `Quorate.Tree.check/3`, all keys are the tree's own. An isolated server
-  doesn't get its caller's pid.
+  With `:isolation` all keys are the tree's own, and a server doesn't get its caller's pid. In
+  `Quorate.Tree.check/3` a key is the tree's own unless it leads to a sandbox that exists.
   """
 
   import Kernel, except: [send: 2]
@@ -251,8 +251,21 @@ defmodule Quorate.Tree.Registry do
       :none -> by_id(registry, key, nil)
       {:sandbox, own} -> if private?(registry), do: :own, else: by_id(registry, key, own)
       :isolated -> ensure_started(registry)
-      :check -> :own
+      :check -> under_test(registry, key)
     end
+  end
+
+  defp under_test(registry, key) do
+    with false <- private?(registry),
+         {:other, id} <- by_id(registry, key, :check),
+         true <- :quorate_tree_names.is_other_tree(id, {:key, registry, key}) do
+      {:other, id}
+    else
+      _ -> :own
+    end
+  rescue
+    # A test may use a key that leads to no id.
+    _ in [ArgumentError, FunctionClauseError] -> :own
   end
 
   defp by_id(registry, key, own) do
@@ -307,8 +320,11 @@ defmodule Quorate.Tree.Registry do
 
   defp own!(:own, _, _), do: :ok
 
-  defp own!({:other, id}, registry, key),
-    do: if(:quorate_tree_local_keys.may_register(), do: :ok, else: outside!(id, registry, key))
+  defp own!({:other, id}, registry, key) do
+    if :quorate_tree_local_keys.may_register() or :quorate_tree_names.surroundings() == :check,
+      do: :ok,
+      else: outside!(id, registry, key)
+  end
 
   @spec outside!(binary(), atom(), term()) :: no_return()
   defp outside!(id, registry, key) do

@@ -1,0 +1,132 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc The hints of {@link quorate_tree:check/3} about what passes between a tree and the processes
+%% around it.
+-module(quorate_tree_contacts).
+
+-export([summary/2, of_exercise/4, hands_out_pid/2]).
+
+-export_type([sent/0]).
+
+-include("../quorate_tree.hrl").
+-include("../quorate_tree_otp.hrl").
+
+-dialyzer({no_improper_lists, summary/2}).
+
+%% A reply goes to the alias of its call. `tree' is a call to another tree.
+-type sent() :: {call | tree | reply | mail, To :: term(), [handle()]} | {alias, reference(), []}.
+%% A reference is listed once more for each map around it, with a hash of that map's keys.
+-type handle() :: pid() | reference() | {reference(), integer()}.
+
+%% @doc Returns what the observer keeps of a message.
+-spec summary(Message :: term(), To :: term()) -> [sent()].
+summary(?CALL(_, {?TAG, Request, _, _}), To) ->
+    [{tree, To, handles(Request)}];
+summary(?CALL({_, Tag}, Request), To) ->
+    Type = case quorate_tree_name_table:address(To) of {ok, _} -> tree; error -> call end,
+    [{Type, To, handles(Request)} | [{alias, Alias, []} || Alias <- handles(Tag)]];
+summary(?REPLY(Alias, Reply), _) -> with_handles(reply, Alias, Reply);
+summary({?TAG, {post, _, Message}}, To) -> with_handles(mail, To, Message);
+summary({?TAG, {ask, _, _, Request}}, To) -> with_handles(mail, To, Request);
+summary({Ref, Reply}, To) when is_reference(Ref), is_pid(To) -> with_handles(mail, To, Reply);
+summary(?SYSTEM_MESSAGE(_, _), _) -> [];
+summary({io_request, _, _, _}, _) -> [];
+summary({?TAG, _}, _) -> [];
+summary(Message, To) when is_pid(To) -> with_handles(mail, To, Message);
+summary(_, _) -> [].
+
+-spec of_exercise(#{quorate_tree:path() => quorate_tree_value:entry()}, Children :: [map()],
+                  quorate_tree_observer:facts(), Options :: map()) -> [quorate_tree:problem()].
+of_exercise(Entries, Children, Facts, Options) ->
+    Own = [Pid || #{pid := Pid} <- Children],
+    Tests = [Done || #{is_test := true} = Done <- maps:values(Facts)],
+    Aliases = [Alias || #{sent := Sent} <- Tests, {alias, Alias, _} <- Sent],
+    Bypassed = [Pid || #{sent := Sent, found := Found} <- Tests, {call, Pid, _} <- Sent,
+                       lists:member(Pid, Found)],
+    Callers = [Caller || Pid <- Own, Caller <- saved_callers(Pid, Options)] -- Own,
+    [quorate_tree_report:problem(Path, Module, {Reason, []})
+     || #{path := Path, module := Module, pid := Pid, type := worker} = Child <- Children,
+        #{Path := Entry} <- [Entries], Sent <- [outward(Child, Aliases, Facts)],
+        Calls <- [[{Type, To} || {Type, To, _} <- sent(Pid, Facts), not lists:member(To, Own)]],
+        {Reason, true} <-
+            [{own_pid, has_any(Own, Sent)},
+             {own_reference, has_any(references(Entry, maps:get(Pid, Facts, #{})),
+                                     without_state(Entry, Sent))},
+             {bypasses_quorate, lists:member(Pid, Bypassed)},
+             {calls_its_caller, has_any(Callers, [To || {call, To} <- Calls])},
+             {calls_tree, saves(Options) andalso lists:keymember(tree, 1, Calls)}]].
+
+%% @doc Returns whether a child has sent its new pid out after its restore, as by `after_start'.
+-spec hands_out_pid(Child :: map(), quorate_tree_observer:facts()) -> boolean().
+hands_out_pid(#{pid := Pid} = Child, Facts) -> lists:member(Pid, outward(Child, [], Facts)).
+
+%% Internals
+
+with_handles(Type, To, Term) ->
+    case handles(Term) of
+        [] -> [];
+        Handles -> [{Type, To, Handles}]
+    end.
+
+%% A pid with a reference is the address for one answer.
+handles({Pid, Ref}) when is_pid(Pid), is_reference(Ref) -> [Ref];
+handles(Handle) when is_pid(Handle); is_reference(Handle) -> [Handle];
+handles([Head | Tail]) -> handles(Head) ++ handles(Tail);
+handles(Tuple) when is_tuple(Tuple) -> handles(tuple_to_list(Tuple));
+handles(Map) when is_map(Map) ->
+    Found = handles(maps:keys(Map) ++ maps:values(Map)),
+    Keys = keys(Map),
+    Found ++ [{Ref, Keys} || Ref <- Found, is_reference(Ref)];
+handles(_) -> [].
+
+keys(Map) -> erlang:phash2(lists:sort(maps:keys(Map))).
+
+%% A copy of the whole state is for display, even though it has the references of timers.
+without_state(#{body := Body}, Sent) ->
+    Keys = case quorate_tree_handles:unpack(Body, #{}) of
+               #{state := #{} = State} -> keys(State);
+               #{state := {_, #{} = Data}} -> keys(Data);
+               #{} -> none
+           end,
+    Sent -- [Ref || {Ref, Around} <- Sent, Around =:= Keys];
+without_state(_, Sent) ->
+    Sent.
+
+has_any(Wanted, Found) -> Wanted -- Found =/= Wanted.
+
+sent(Pid, Facts) -> maps:get(sent, maps:get(Pid, Facts, #{}), []).
+
+%% A lock may have been released by the end of the exercise.
+references(Entry, Done) ->
+    quorate_tree_waits_stored:references(Entry)
+        ++ [Ref || {{erlang, _, _}, Ref} <- maps:get(calls, Done, []), is_reference(Ref)].
+
+outward(#{pid := Pid, module := Module}, Aliases, Facts) ->
+    [Handle || {Type, To, Handles} <- sent(Pid, Facts),
+               Type =:= tree orelse lists:member(To, Aliases) orelse is_client(To, Module, Facts),
+               Handle <- Handles].
+
+%% A library, such as a pool of connections, gets the sender's pid with each request. A task gets
+%% that of its owner.
+is_client(To, _, _) when not is_pid(To) -> false;
+is_client(To, _, _) when node(To) =/= node() -> true;
+is_client(To, _, Facts) when is_map_key(To, Facts) -> is_map_key(is_test, map_get(To, Facts));
+is_client(To, Module, _) ->
+    {Of, _, _} = proc_lib:translate_initial_call(To),
+    To =:= self() orelse quorate_tree_name_table:address(To) =/= error
+        orelse is_process_alive(To) andalso quorate_process_kind:of_process(To) =/= task
+               andalso is_same_code(Of, To, Module).
+
+is_same_code(proc_lib, Pid, _) ->
+    process_info(Pid, registered_name) =:= [] orelse quorate_tree_hints:is_users(Pid);
+is_same_code(Of, _, Module) ->
+    lists:member(application:get_application(Of), [undefined, application:get_application(Module)]).
+
+saves(Options) ->
+    quorate_tree_spec:is_durable(Options) orelse maps:get(save_calls, Options, false) =/= false.
+
+%% Any call may have the option `save', so only an exemption counts.
+saved_callers(Pid, Given) ->
+    Options = maps:merge(#{save_calls => true}, Given),
+    [Caller || {Caller, Request} <- quorate_tree_exposure:callers(Pid),
+               quorate_tree_relay_protocol:is_saved({call, Request}, Options)].
