@@ -86,7 +86,7 @@ log_rules(#tree{root = #proc{module = Root}} = Tree, Host) ->
                          quorate_log:text(iolist_to_binary(subject(Path, Module, []))), Remedy])
          || #{path := Path, module := Module, remedy := Remedy} <- rules(Tree),
             quorate_log:is_first({Root, Module, Remedy})],
-    ok.
+    quorate_tree_rules:log_missing(quorate_tree_walk:list(Tree)).
 
 %% Internals
 

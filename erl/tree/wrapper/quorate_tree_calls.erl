@@ -101,6 +101,10 @@ are_restored(IsUpdated, Tree) ->
                  (#proc{pid = Pid}) -> is_process_alive(Pid)
               end, quorate_tree_walk:procs(Tree)).
 
+begin_call(#call{request = {root, {?TAG, {stop, Reason}}}}, Began, Wrapper) ->
+    Ref = quorate_tree_otp:send_stop(root(Wrapper), Reason),
+    true = erlang:demonitor(Ref, [flush]), % as in note_stop/3
+    {ok, Ref, root(Wrapper), Began};
 begin_call(#call{request = {root, Request}} = Call, Began, #wrapper{tree = Tree}) ->
     send(address(Tree#tree.root), Request, Call, Began);
 begin_call(#call{request = {run, Work}}, Began, #wrapper{options = Options}) ->

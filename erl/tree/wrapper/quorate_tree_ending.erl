@@ -68,7 +68,7 @@ replies(Reason, #wrapper{control = Control, has_root_exited = HasRootExited} = W
     Results = [Each || {#call{is_saved = false}, _} = Each <- Answered]
         ++ [{Call, result(Call, Reply, own_fate(Fate, Call =:= Cause, Wrapper), Reason)}
             || {Call, Reply} <- Saved]
-        ++ [{Call, {error, stop_error(Call, Fate, Reason)}} || Call <- Stops],
+        ++ [{Call, stop_result(Call, Fate, Reason)} || Call <- Stops],
     {maps:from_list([{From, Result} || {#call{from = From}, Result} <- Results]), Value}.
 
 %% Internals: the mark
@@ -130,6 +130,8 @@ await_runs(Active) ->
 is_saved_stop(#call{request = {call, _, {stop, _}}, relayed = #relayed{}, process = Pid},
               #wrapper{tree = #tree{root = #proc{pid = Pid}}, options = Options}) ->
     quorate_tree_relay_protocol:saves_stops(Options);
+is_saved_stop(#call{request = {root, {?TAG, {stop, _}}}}, _) ->
+    true;
 is_saved_stop(_, _) ->
     false.
 
@@ -160,6 +162,8 @@ result(#call{relayed = #relayed{}}, _, _, _) -> {error, {ended, rolled_back}};
 result(_, _, _, Reason) -> {error, {ended, Reason}}.
 
 %% For a relay, the exit of the process is the success of its stop.
-stop_error(_, {not_saved, _} = NotSaved, _) -> NotSaved;
-stop_error(#call{request = {_, _, {stop, Why}}}, Fate, Why) when Fate =/= unknown -> {ended, Why};
-stop_error(_, _, _) -> {ended, rolled_back}.
+stop_result(_, {not_saved, _} = NotSaved, _) -> {error, NotSaved};
+stop_result(_, unknown, _) -> {error, {ended, rolled_back}};
+stop_result(#call{request = {call, _, {stop, Why}}}, _, Why) -> {error, {ended, Why}};
+stop_result(#call{request = {root, {?TAG, {stop, Why}}}}, _, Why) -> {ok, ok};
+stop_result(_, _, _) -> {error, {ended, rolled_back}}.

@@ -84,6 +84,10 @@ loop(#wrapper{parent = Parent, control = Control} = Before) ->
         %% Requests such as `sys:get_state/1' and `gen_server:stop/1' are meant for the root.
         ?SYSTEM_MESSAGE(From, {replace_state, _} = Request) when not IsRunning ->
             sys:handle_system_msg(Request, From, Parent, ?MODULE, [], Wrapper);
+        ?SYSTEM_MESSAGE(From, {terminate, Reason})
+          when IsRunning, map_get(durable, Wrapper#wrapper.options) ->
+            loop(step({request, #call{from = From, request = {root, {?TAG, {stop, Reason}}},
+                                      is_saved = true, ms = ?UNKNOWN_SAVED_MS}}, Wrapper));
         {?TAG, Ref, process, _, Reason} ->
             rest(job_ended(Ref, Reason, Wrapper));
         {?TAG, {handled, Stamp}} ->

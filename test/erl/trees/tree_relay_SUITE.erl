@@ -37,6 +37,7 @@ a_durable_stop_is_final(Config) -> on_node(Config, fun() ->
      end || Stop <- [fun(Pid) -> ok = gen_server:call(Pid, {stop, normal}, 30000) end,
                      fun(_) -> {ok, ok} = quorate:call(tree, {stop, normal}) end,
                      fun(_) -> ok = gen_server:call(?ROOT, {defer, Later}, 30000) end,
+                     fun gen_server:stop/1,
                      fun(_) -> ok = gen_server:stop(?ROOT) end]]
 end).
 

@@ -10,7 +10,8 @@
 -include("ct_trees.hrl").
 
 cases() ->
-    [another_loop_of_gen_server, a_change_drops_an_option, another_start_module].
+    [another_loop_of_gen_server, a_change_drops_an_option, another_start_module,
+     rules_of_missing_modules].
 
 %% Changes what Quorate expects of the loop, since the node needs its gen_server.
 another_loop_of_gen_server(Config) ->
@@ -45,6 +46,17 @@ another_start_module(Config) -> on_node(Config, fun() ->
     [{ok, _} = quorate:ensure_sandbox(tree, Spec, #{tree => true, timeout => 30000})
      || Spec <- [{ct_plant, 1}, {ct_plant, start_link, [0]}, {ct_bank, north}]],
     next_line("runs ct_plant instead of ct_bank")
+end).
+
+rules_of_missing_modules(Config) -> on_node(Config, fun() ->
+    follow_log(),
+    Rules = #{'Elixir.An.Id' => keep, of_another_tree => keep, ct_door => no_such_adapter,
+              'Elixir.Shop.Renamed.Long.Ago' => fresh},
+    ok = application:set_env(quorate, tree_rules, Rules),
+    create([ct_plant:server('Elixir.An.Id', 0)], #{}),
+    ok = application:unset_env(quorate, tree_rules),
+    next_line("tree_rules .*Renamed"),
+    next_line("tree_rules .*no_such_adapter")
 end).
 
 next_line(Pattern) ->
