@@ -11,6 +11,7 @@
 
 -export([start_link/0, owned/1, add/2]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2, terminate/2]).
+-export([is_owner/1]).
 
 %% Each call gives exactly one message.
 -define(RESULT, [{'_', [], [{message, false}, {exception_trace}]}]).
@@ -26,6 +27,17 @@ start_link() -> gen_server:start_link({local, ?MODULE}, ?MODULE, [], []).
 owned(Pid) ->
     [Id || Table <- candidates(Pid), ets:info(Table, owner) =:= Pid, Id <- [ets:info(Table, id)],
            Id =/= undefined].
+
+%% @doc Returns whether a process owns a table, as of the last call of {@link owned/1} or later.
+%% Checking that the index is current is too slow to repeat for many processes.
+-spec is_owner(pid()) -> boolean().
+is_owner(Pid) ->
+    try ets:member(?MODULE, followed) of
+        false -> owned(Pid) =/= [];
+        true -> lists:any(fun(Table) -> ets:info(Table, owner) =:= Pid end, under(Pid, {Pid, 0}))
+    catch
+        error:badarg -> owned(Pid) =/= [] % Quorate doesn't run in this virtual machine
+    end.
 
 %% @doc Notes a table that a process has received. No trace shows that an heir has got one.
 -spec add(pid(), ets:table()) -> ok.
@@ -49,7 +61,7 @@ handle_call(catch_up, _, State) ->
     case {lists:all(fun is_ours/1, ?TRACED), lists:all(fun is_free/1, ?TRACED)} of
         {true, _} -> {reply, await_trace(), State};
         {false, true} -> {reply, build(), State};
-        {false, false} -> {reply, false, State}
+        {false, false} -> true = ets:delete(?MODULE, followed), {reply, false, State}
     end.
 
 -spec handle_cast(term(), []) -> {noreply, []}.

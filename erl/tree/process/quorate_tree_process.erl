@@ -140,6 +140,7 @@ read(Rule, Mode, State) ->
 
 read(Rule, Mode, IsDurable, State) ->
     #own{first = #{children := OfInit} = First} = Own = get(?KEY),
+    Tables = tables(), % first, because quorate_tree_work relies on a current index
     {Parts, Problems} = try {without_items(IsDurable, body(Rule, State, Own)), []}
                         catch _:_ -> {body(carry, State, Own), [{adapter_failed, []}]}
                         end,
@@ -147,7 +148,6 @@ read(Rule, Mode, IsDurable, State) ->
     Body = quorate_tree_terms:encode(maps:merge(Parts, Extras)),
     Handles = quorate_tree_members:without(element(2, Body)),
     ok = quorate_tree_hook:verify(State),
-    Tables = tables(),
     Later = case Rule of
                 {adapter, _} -> []; % it has to start them again
                 _ -> [Pid || Pid <- own_children([Handle || {Handle, _} <- Handles] -- OfInit),

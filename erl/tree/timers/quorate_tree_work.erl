@@ -72,7 +72,7 @@ is_work(Pid) ->
 
 -spec holds_data(Handle :: term()) -> boolean().
 holds_data(Pid) when is_pid(Pid), node(Pid) =:= node() ->
-    quorate_process_kind:is_behaviour_now(Pid) orelse quorate_table_index:owned(Pid) =/= [];
+    quorate_process_kind:is_behaviour_now(Pid) orelse quorate_table_index:is_owner(Pid);
 holds_data(_) ->
     false.
 
