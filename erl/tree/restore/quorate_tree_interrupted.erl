@@ -5,7 +5,7 @@
 -module(quorate_tree_interrupted).
 
 -export([counterparts/1, kill/2]).
--export([has_ended/2, signals/2, report/2, log/2]).
+-export([has_ended/3, signals/2, report/2, log/2]).
 
 -export_type([report/0]).
 
@@ -59,12 +59,12 @@ kill(Pids, Vm) ->
 %% In the restored process
 
 %% @doc Work lives on if nobody waits for it, or if the new `init' has begun it again.
--spec has_ended(quorate_tree_work:work(), MonitorsOfInit :: #{reference() => true}) -> boolean().
-has_ended(#{monitors := [_ | _] = Monitors}, OfInit) ->
+-spec has_ended(quorate_tree_work:work(), MonitorsOfInit :: #{reference() => true},
+                InitHasWork :: boolean()) -> boolean().
+has_ended(#{monitors := [_ | _] = Monitors}, OfInit, _) ->
     not lists:any(fun({Ref, _}) -> is_map_key(Ref, OfInit) end, Monitors);
-has_ended(#{handle := Handle, is_of_init := IsOfInit}, _) ->
-    not (quorate_tree_work_table:is_running(Handle)
-         orelse IsOfInit andalso quorate_tree_work_table:running(self()) =/= []).
+has_ended(#{handle := Handle, is_of_init := IsOfInit}, _, InitHasWork) ->
+    not (quorate_tree_work_table:is_running(Handle) orelse IsOfInit andalso InitHasWork).
 
 %% @doc A task whose result has reached its owner has ended normally.
 -spec signals(quorate_tree_work:work(), TrapsExits :: boolean()) -> [tuple()].

@@ -220,9 +220,10 @@ add_monitor({{How, _, _, Term}, _} = Item, Resumed) ->
 %% Internals: the monitors and work of a durable tree
 
 monitor_exactly(Items, Paired, #resumed{known = Known, refs = Refs, durable = History} = Before) ->
+    HasWork = quorate_tree_work_table:running(self()) =/= [],
     Again = maps:from_keys(maps:values(Paired), true),
     Ended = [Item || {{work, _, _, Term}, _} = Item <- Items,
-                     quorate_tree_interrupted:has_ended(unpack(Term, Paired), Again)],
+                     quorate_tree_interrupted:has_ended(unpack(Term, Paired), Again, HasWork)],
     OfWork = [Ref || {{work, _, _, {Packed, _}}, _} <- Items,
                      {Ref, _} <- map_get(monitors, quorate_tree_handles:unpack(Packed, #{}))],
     Dead = maps:from_list([{Ref, make_ref()} || Ref <- OfWork ++ map_get(dead_monitors, History),

@@ -175,7 +175,7 @@ effect({erlang, monitor, [Type, To | Given]}, Ref, Caller, _)
                  _ -> of_work
              end,
     {Ref, #wait{how = monitor, to = To, message = tag(Options), detail = Detail}};
-effect({erlang, spawn_opt, [Options]}, {Pid, Ref}, _, _) ->
+effect({_, Name, [Options]}, {Pid, Ref}, _, _) when Name =:= spawn_opt; Name =:= spawn_monitor ->
     Tag = tag([Option || {monitor, OfMonitor} <- Options, Option <- OfMonitor]),
     {Ref, #wait{how = monitor, to = Pid, message = Tag, detail = of_work}};
 effect({timer, send_interval, [Ms, Message]}, Result, Caller, {Pid, _, _} = Context) ->

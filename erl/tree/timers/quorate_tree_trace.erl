@@ -49,7 +49,6 @@ patterns() ->
     _ = code:ensure_loaded(rand),
     Seeded = {'_', [], [{message, seeded}]},
     WithAlias = {'_', [], [{message, false}, list_to_tuple(['andalso', {'not', IsCall} | Call])]},
-    SpawnOptions = [{message, {{['$1'], {caller}}}}, {return_trace}],
     Started = [{'_', [], [{message, started}]}],
     Probe = {['_', ?MODULE, '$1'], [], [{message, {{probe, '$1'}}}]},
     [{{Module, Name, Arity}, case {Module, Name, Arity} of
@@ -65,8 +64,8 @@ patterns() ->
              [{['$1' | lists:duplicate(Arity - 1, '_')], [], [{message, '$1'}]}]}
             || code:ensure_loaded('Elixir.Registry') =:= {module, 'Elixir.Registry'},
                Arity <- [3, 4]]
+        ++ spawns()
         ++ [{{erlang, monitor, 2}, [{[Type, '_'], [], Call} || Type <- [process, port]]},
-            {{erlang, spawn_opt, 4}, [{['_', '_', '_', '$1'], [], SpawnOptions}]},
             {{erlang, monitor, 3}, [{[process, '_', Options], [], Call}
                                     || Options <- [[], [{tag, '_'}]]] ++ [WithAlias]},
             {{erlang, demonitor, 1}, First}, {{erlang, demonitor, 2}, Unless},
@@ -144,10 +143,19 @@ mark(_, _) -> ok.
 
 %% Internals
 
+%% These may return a monitor. `erlang:spawn_opt/4' is left to the meta trace of
+%% quorate_process_index, because in OTP 25 clearing one of its patterns silences the other.
+spawns() ->
+    Report = fun(Options) -> [{message, {{[Options], {caller}}}}, {return_trace}] end,
+    [{{erlang, spawn_monitor, Arity}, [{'_', [], Report([])}]} || Arity <- [1, 2, 3, 4]]
+        ++ [{{Module, spawn_opt, Arity},
+             [{lists:duplicate(Arity - 1, '_') ++ ['$1'], [], Report('$1')}]}
+            || Module <- [erlang, proc_lib], Arity <- [2, 3, 4, 5],
+               {Module, Arity} =/= {erlang, 4}].
+
 %% OTP 25 lacks the module.
 session(Function, Args) -> apply(trace, Function, Args).
 
-is_free({erlang, spawn_opt, _} = Spawn, {_, none} = Trace) -> info(Spawn, traced, Trace) =:= false;
 is_free(Function, {_, none} = Trace) -> info(Function, all, Trace) =:= false;
 is_free(_, _) -> true.
 
@@ -168,9 +176,7 @@ put_pattern(Function, Match, {_, none}) -> erlang:trace_pattern(Function, Match,
 put_pattern(Function, Match, {_, Session}) ->
     session(function, [Session, Function, Match, scope(Function)]).
 
-%% `rand' seeds itself by a local call. Only a local pattern leaves room for the meta trace of
-%% quorate_process_index.
-scope({erlang, spawn_opt, _}) -> [local];
+%% `rand' seeds itself by a local call.
 scope({rand, _, _}) -> [local];
 scope(_) -> [].
 

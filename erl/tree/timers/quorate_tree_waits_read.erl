@@ -145,6 +145,8 @@ read(Mode, FirstMonitors, Timeouts, #known{waits = Seen} = Updated) ->
     ok = cancel_at_exit([Ref || {Ref, #wait{to = To}} <- Timers, is_atom(To), Mode =/= unused]),
     Untraced = Monitors -- [quorate_tree_events:listed(To)
                             || {_, #wait{how = How, to = To}} <- Traced, ?IS_MONITOR(How)],
+    Unknown = [{unknown_monitor, []} || To <- Untraced -- FirstMonitors,
+                                        is_map_key(To, maps:get(work, Reading, #{}))],
     Awaited = Mail ++ [Message || {_, #wait{message = Message}} <- Timers],
     Items = [{mail, none, none, Message} || Message <- Mail]
         ++ [{How, Due + Offset, Ref, Message}
@@ -166,7 +168,8 @@ read(Mode, FirstMonitors, Timeouts, #known{waits = Seen} = Updated) ->
       deadlines => maps:from_list([{Type, Due + Offset}
                                    || {Due, _, _, #wait{how = behaviour, message = Type}}
                                           <- Sorted]),
-      hints => lists:usort(Hints ++ Known#known.hints ++ losses(Running, Awaited, Known))}.
+      hints => lists:usort(Hints ++ Unknown ++ Known#known.hints
+                           ++ losses(Running, Awaited, Known))}.
 
 by_rules(All, _, #known{durable = false}) ->
     Running = [Each || {_, #wait{how = How, detail = Detail}} = Each <- All,

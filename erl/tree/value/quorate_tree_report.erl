@@ -260,6 +260,8 @@ remedy(work_untold, [Type]) ->
 remedy(work_signaled, [Type]) ->
     ["the loss of a node would interrupt its ", word(Type), "; it has to recover from a DOWN or "
      "EXIT with the reason :interrupted, or start it again with Quorate.Tree.after_start/1"];
+remedy(unknown_monitor, _) ->
+    "after a move, the DOWN of a process from spawn_opt/4 has another reference; use spawn_monitor";
 remedy(spawned_data, _) ->
     "the data of a process that it has spawned ends in a move; keep data in a server";
 remedy(spawned_holder, _) ->

@@ -19,7 +19,8 @@ cases() ->
      deferred_replies, a_task_calls_its_tree, a_task_crashes, tasks_are_interrupted,
      a_result_in_the_mail, an_owner_exits_on_the_signal, data_is_no_work, keys_and_values,
      a_new_release, timeouts_of_init, a_stop_on_a_timer, what_keeps_it_awake, after_start,
-     after_start_of_a_new_child, many_members, check_sees_work, an_unlinked_task].
+     after_start_of_a_new_child, many_members, each_way_to_spawn, check_sees_work,
+     an_unlinked_task].
 
 on_node(Config, Fun) ->
     ok = ct_elixir:load(Config),
@@ -183,6 +184,25 @@ tasks_are_interrupted(Config) ->
                      {interrupted(), reasons(info(hints))}),
         ?awaitMatch([_], [Each || #{name := tree_parts_left_out} = Each
                                        <- map_get(notes, quorate:perform_health_check())])
+    end).
+
+%% The index of processes sets and clears its trace of the same functions.
+each_way_to_spawn(Config) ->
+    on_node(Config, fun() ->
+        Work = fun ?MODULE:forever/0,
+        [begin
+             create([server(a, 0)]),
+             erlang:trace_pattern({erlang, spawn_opt, 4}, false, [meta]),
+             ok = call(a, fun(_) -> put(spawned, Spawn()) end),
+             lose(),
+             {Pid, Ref} = call(a, {ask, fun(_) -> get(spawned) end}),
+             ?assertMatch({got, {_, Ref, process, Pid, interrupted}}, state(a))
+         end || Spawn <- [fun() -> spawn_monitor(Work) end,
+                          fun() -> spawn_monitor(?MODULE, forever, []) end,
+                          fun() -> spawn_opt(Work, [{monitor, [{tag, own}]}]) end,
+                          fun() -> proc_lib:spawn_opt(?MODULE, forever, [], [monitor]) end]],
+        ok = call(a, fun(_) -> spawn_opt(?MODULE, forever, [], [monitor]) end),
+        ?assertEqual([unknown_monitor], reasons(info(hints)))
     end).
 
 %% The task has sent its result, but has yet to exit.
