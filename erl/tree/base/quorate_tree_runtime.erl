@@ -6,7 +6,7 @@
 
 -export([spawned/1, is_task_supervisor/0, is_registry/1, callers/1, in_dictionary/2]).
 -export([send_interval/3, cancel_timer/2]).
--export([is_resource/1, socket/1, monitor_socket/1, tls_sockets/0, closed_port/0]).
+-export([vm/0, is_resource/1, socket/1, monitor_socket/1, tls_sockets/0, closed_port/0]).
 
 -include("../quorate_tree_otp.hrl").
 
@@ -69,6 +69,19 @@ cancel_timer(Type, Ref) ->
     ok.
 
 %% Handles
+
+%% @doc Returns a number for this run of the virtual machine, since those without a name all have
+%% the same pids.
+-spec vm() -> integer().
+vm() ->
+    case persistent_term:get({?MODULE, vm}, none) of
+        none ->
+            Started = erlang:system_info(start_time) + erlang:time_offset(),
+            ok = persistent_term:put({?MODULE, vm}, Started),
+            Started;
+        Started ->
+            Started
+    end.
 
 %% @doc Returns whether a reference stands for data in this virtual machine.
 -spec is_resource(reference()) -> boolean().

@@ -14,7 +14,7 @@
                    made := [{term(), quorate_tree_terms:place(), quorate_tree_terms:type()}],
                    shape := quorate_tree_code:shape(), records := quorate_tree_code:records(),
                    hash := integer(), children := [pid()], after_start := boolean(),
-                   hooked := Nanoseconds :: integer(),
+                   hooked := Nanoseconds :: integer(), ports := [port()],
                    tables => [{table_key(), ets:tid()}], state_name => term(),
                    timeouts => quorate_tree_otp:timeouts()}.
 %% `body' is a map with `state', and possibly `dictionary', `links', `monitors', `trap_exit',
@@ -202,8 +202,13 @@ put_back(Saved, Convert, Fresh) ->
                end,
     ok = quorate_tree_code:check_functions(map_get(functions, Saved), Restored),
     _ = [erlang:cancel_timer(Timer) || Timer <- Canceled, is_reference(Timer)],
-    #own{first = #{made := Made}} = get(?KEY),
-    OfInit = [Timer || not is_map_key(is_durable, Saved), {Timer, _, timer} <- Made],
+    #own{first = #{made := Made, ports := Ports}} = get(?KEY),
+    OfInit = case Saved of
+                 #{is_durable := true, is_same_code := true} ->
+                     [Port || {Port, _, port} <- Made, lists:member(Port, Ports)];
+                 #{is_durable := true} -> [];
+                 #{} -> [Timer || {Timer, _, timer} <- Made]
+             end,
     ok = cancel_unused(OfInit, {State, dictionary()}),
     {replace, fun() -> with_timeouts(Saved, State) end}.
 
@@ -272,6 +277,7 @@ examine(Wrapper, Behaviour, Given) ->
               records => quorate_tree_code:records(Behaviour, State),
               after_start => quorate_tree_after_start:is_waiting(),
               hooked => erlang:monotonic_time(nanosecond),
+              ports => lists:filter(fun erlang:is_port/1, Links),
               hash => erlang:phash2(quorate_tree_terms:mask(State))},
     #own{first = case Behaviour of
                      gen_statem -> First#{state_name => element(1, State)};
@@ -514,12 +520,14 @@ put_part(registered_name, Name) ->
 put_part(_, _) ->
     ok.
 
-%% The saved process had dropped these timers of its `init', so they had fired or were canceled.
+%% The saved process had dropped these timers or sockets of its `init', so they had ended.
 cancel_unused([], _) ->
     ok;
-cancel_unused(Timers, Restored) ->
+cancel_unused(OfInit, Restored) ->
     Used = [Handle || {Handle, _} <- quorate_tree_terms:handles(Restored)],
-    lists:foreach(fun erlang:cancel_timer/1, Timers -- Used).
+    lists:foreach(fun(Port) when is_port(Port) -> true = unlink(Port), exit(Port, kill);
+                     (Timer) -> erlang:cancel_timer(Timer)
+                  end, OfInit -- Used).
 
 with_timeouts(#{resume := Resume}, State) ->
     Resume(State);

@@ -4,10 +4,12 @@
 %% that work had exited with the reason `interrupted'. Nothing is started again.
 -module(quorate_tree_interrupted).
 
--export([counterparts/1, kill/2]).
+-export([counterparts/1, renew_set_aside/1, awaits_init/1, kill/2]).
 -export([has_ended/3, signals/2, report/2, log/2]).
 
 -export_type([report/0]).
+
+-include("../quorate_tree.hrl").
 
 -type report() :: #{type := quorate_tree_work:type(), name := binary(), count := pos_integer(),
                     told := signal | after_start | nobody, atom() => term()}.
@@ -29,22 +31,34 @@ counterparts(All) ->
     Named = maps:from_list([{Handle, Vm}
                             || Part <- Parts, Names <- [quorate_tree_handles:names_in(Part)],
                                {Handle, {work, Vm}} <- maps:to_list(Names)]),
-    Awaited = maps:with([Handle || {work, _, _, Packed} <- Items,
-                                   #{handle := Handle} = Work
-                                       <- [quorate_tree_handles:unpack(Packed, #{})],
-                                   is_awaited(Work)], Named),
+    Awaited = maps:from_list([{Handle, Vm} || #{handle := Handle, vm := Vm} = Work <- work(Items),
+                                              is_awaited(Work)]),
     maps:foreach(fun kill_at/2,
-                 maps:groups_from_list(fun(Pid) -> {node(Pid), map_get(Pid, Named)} end,
+                 maps:groups_from_list(fun(Pid) -> {node(Pid), map_get(Pid, Awaited)} end,
                                        lists:filter(fun erlang:is_pid/1, maps:keys(Awaited)))),
     maps:from_list([{{ended, Handle}, dead(Handle)}
                     || {Handle, Vm} <- maps:to_list(Named),
-                       is_map_key(Handle, Awaited) orelse Vm =/= quorate_tree_handles:vm()]).
+                       is_map_key(Handle, Awaited) orelse Vm =/= quorate_tree_runtime:vm()]).
+
+%% @doc Before a restore: gives the monitors of the signals that are set aside local references.
+%% `demonitor' raises for any other, and after `resend' they have to match the state.
+-spec renew_set_aside(#tree{}) -> #tree{}.
+renew_set_aside(#tree{aside = Before} = Given) ->
+    {Aside, Tree} = lists:mapfoldl(fun renew/2, Given, Before),
+    Tree#tree{aside = Aside}.
+
+%% @doc Returns whether some saved process waits for the result of a task of its `init'.
+-spec awaits_init(quorate_tree_value:entry()) -> boolean().
+awaits_init(Root) ->
+    [] =/= [Path || {Path, #{pending := Items}} <- quorate_tree_value:entries([], Root),
+                    #{is_of_init := true, is_finished := false, monitors := [_ | _]}
+                        <- work(Items)].
 
 %% @doc Other nodes call this. The pids of an old state may be in use again, so it kills only work
 %% whose owner has exited.
 -spec kill([pid()], Vm :: integer()) -> ok.
 kill(Pids, Vm) ->
-    Orphans = [Pid || Vm =:= quorate_tree_handles:vm(), Pid <- Pids,
+    Orphans = [Pid || Vm =:= quorate_tree_runtime:vm(), Pid <- Pids,
                       Owner <- [quorate_tree_work_table:owner(Pid)], is_pid(Owner),
                       not is_process_alive(Owner)],
     Until = quorate_deadline:in(?KILL_MS),
@@ -102,6 +116,33 @@ log(Module, Reports) ->
     end.
 
 %% Internals
+
+work(Items) -> [quorate_tree_handles:unpack(Packed, #{}) || {work, _, _, Packed} <- Items].
+
+renew({Path, message, #{pending := Items} = Signals} = Aside, Tree) ->
+    New = maps:from_list([{Ref, make_ref()} || #{monitors := Monitors} <- work(Items),
+                                               {Ref, _} <- Monitors]),
+    Rewrite = fun(Entry) -> rewrite(fun(Old) -> maps:get(Old, New, Old) end, Entry) end,
+    case lists:keyfind(Path, 1, quorate_tree_walk:list(Tree)) of
+        {_, #proc{pid = Pid, saved = {restore, Entry}}} when map_size(New) > 0 ->
+            Put = fun(Proc) when Proc#proc.pid =:= Pid ->
+                          Proc#proc{saved = {restore, Rewrite(Entry)}};
+                     (Proc) -> Proc
+                  end,
+            {{Path, message, Rewrite(Signals)}, quorate_tree_walk:map(Put, Tree)};
+        _ ->
+            {Aside, Tree}
+    end;
+renew(Aside, Tree) ->
+    {Aside, Tree}.
+
+rewrite(Replace, Entry) ->
+    Part = fun(Packed) -> quorate_tree_handles:rewrite(Replace, Packed) end,
+    maps:map(fun(body, Body) -> Part(Body);
+                (tables, Tables) -> [{Key, Options, Part(Rows)} || {Key, Options, Rows} <- Tables];
+                (pending, Items) -> [{How, Due, Id, Part(Term)} || {How, Due, Id, Term} <- Items];
+                (_, Other) -> Other
+             end, Entry).
 
 is_awaited(#{monitors := Monitors, is_linked := IsLinked}) -> IsLinked orelse Monitors =/= [].
 

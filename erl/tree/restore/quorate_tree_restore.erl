@@ -68,7 +68,14 @@ step() -> quorate_deadline:in(?STEP_MS).
 %% A task that loads defaults at each start would overwrite the restored states.
 await_tasks(#tree{root = #proc{saved = none}} = Tree) ->
     Tree;
-await_tasks(Tree) ->
+%% The restore would overwrite a result for which the saved state is waiting.
+await_tasks(#tree{root = #proc{saved = {restore, Entry}}} = Tree) ->
+    case quorate_tree_interrupted:awaits_init(Entry) of
+        true -> Tree;
+        false -> await_all_tasks(Tree)
+    end.
+
+await_all_tasks(Tree) ->
     Until = quorate_deadline:in(?TASKS_MS),
     Late = [Module || #proc{kind = task, rule = carry, pid = Pid, module = Module}
                           <- quorate_tree_walk:procs(Tree), not ends_by(Until, Pid)],
@@ -97,7 +104,8 @@ restore(Before, Mode) ->
         _ ->
             Started = start_children(Before, Mode, #{}),
             Matched = quorate_tree_conversion:prepare(match(Started, true)),
-            Tree = quorate_tree_waits_stored:set_aside(quorate_tree_handles:add_absent(Matched)),
+            Tree = quorate_tree_interrupted:renew_set_aside(
+                     quorate_tree_waits_stored:set_aside(quorate_tree_handles:add_absent(Matched))),
             Exited = maps:from_keys(put_back(Tree, all), true),
             Due = due(Tree),
             lists:foreach(fun({_, Proc}) -> stop_children(Proc, Due) end, Due),

@@ -67,6 +67,10 @@ ended(#{begun := Counts, timers := Set} = Saved, Awaited, Paired, #known{} = Kno
     Init = [{Kind, 0} || {timer, Kind} <- maps:keys(Counts)] ++ maps:get(init, Saved, []),
     Causes = quorate_tree_init_timers:of_init(History#{init => Init}),
     Old = maps:merge(maps:from_keys(Awaited ++ [{timer, Kind} || Kind <- Causes], 1), Counts),
+    %% The same code has drawn another id for its key, which is no new subscription.
+    HasOtherKeys = maps:get(is_whole, Saved, false)
+        andalso [Kind || {subscription, _} = Kind <- maps:keys(Counts)]
+                    -- [Kind || {Kind, _} <- maps:values(Begun)] =/= [],
     HasEnded = fun(_, #wait{how = behaviour}) -> false; % see has_begun/2
                   (_, #wait{how = monitor}) -> true; % by a message whose effects are overwritten
                   (Key, #wait{began = Began, cause = Cause} = Wait) ->
@@ -74,6 +78,7 @@ ended(#{begun := Counts, timers := Set} = Saved, Awaited, Paired, #known{} = Kno
                            {Kind, Position} when ?IS_PAIRED(Kind) ->
                                Position =< maps:get(Kind, Counts, 0);
                            {Kind, _} when is_map_key(Kind, Old) -> true;
+                           {{subscription, _}, _} -> HasOtherKeys;
                            {{timer, Kind}, _} when Began > Returned -> lists:member(Kind, Set);
                            _ -> false
                        end orelse lists:member(Cause, [{Each} || Each <- Causes])

@@ -15,7 +15,7 @@
 %% It is stored. `is_finished': the owner has got the result, or has it in its mail.
 -type work() :: #{handle := term(), type := type(), name := binary(),
                   monitors := [{reference(), Tag :: term()}], is_linked := boolean(),
-                  is_finished := boolean(), is_of_init := boolean()}.
+                  is_finished := boolean(), is_of_init := boolean(), vm => integer()}.
 
 %% A task exits right after its result, so only the last results can belong to running tasks.
 -define(RESULTS, '$quorate_tree_results').
@@ -45,6 +45,7 @@ read(Running, {Links, Mail}, #known{durable = #{links := FirstLinks, sockets := 
                        (describe(Handle, Function))#{
                          handle => Handle, monitors => Own, is_linked => is_map_key(Handle, Linked),
                          is_finished => [Ref || {Ref, _} <- Own, is_map_key(Ref, Results)] =/= [],
+                         vm => quorate_tree_runtime:vm(),
                          is_of_init => Began < Known#known.hooked
                                            orelse lists:member(Handle, FirstLinks)}
                end,

@@ -5,7 +5,7 @@
 -module(quorate_tree_handles).
 
 -export([names/1, counterparts/1, pack/3, names_in/1, resolve/2, unpack/2, is_ready/2]).
--export([translate/2, vm/0]).
+-export([translate/2]).
 -export([processes_in/1, add_absent/1, named/2, rewrite/2, new_dead_pid/0, format/1]).
 
 -export_type([name/0, names/0, counterparts/0, context/0]).
@@ -35,19 +35,6 @@ names(#tree{options = Options} = Tree) ->
     Flags = [{outside, HasOutside andalso not quorate_tree_host:is_isolated()},
              {durable, quorate_tree_spec:is_durable(Options)}],
     maps:from_list([{Flag, outside} || {Flag, true} <- Flags] ++ pairs(Tree)).
-
-%% @doc Returns a number for this run of the virtual machine, since those without a name all have
-%% the same pids.
--spec vm() -> integer().
-vm() ->
-    case persistent_term:get({?MODULE, vm}, none) of
-        none ->
-            Started = erlang:system_info(start_time) + erlang:time_offset(),
-            ok = persistent_term:put({?MODULE, vm}, Started),
-            Started;
-        Started ->
-            Started
-    end.
 
 -spec counterparts(#tree{}) -> counterparts().
 counterparts(Tree) -> maps:from_list([{Name, Handle} || {Handle, Name} <- pairs(Tree)]).
@@ -194,10 +181,11 @@ name(Handle, _, _, {_, _, Names}) when is_map_key(Handle, Names) ->
     {ok, map_get(Handle, Names)};
 name(Handle, Place, Before, {_, Proc, #{durable := _} = Names} = Context) ->
     case is_work(Handle, Proc, Names) of
-        true -> {ok, {work, vm()}};
+        true -> {ok, work_name()};
         false ->
             case by_type(Handle, Place, Before, Context) of
                 {ok, {made, _, _}} when is_atom(Proc#proc.rule) -> {ok, own}; % not by its place
+                {ok, outside} when node(Handle) =:= node() -> {ok, unless_dead(Handle, Before)};
                 {ok, Name} -> {ok, Name};
                 {error, Type} -> if_durable(Type, Handle, Proc)
             end
@@ -212,6 +200,15 @@ is_work(Pid, _, Names) when is_pid(Pid) ->
         andalso not quorate_tree_work:holds_data(Pid);
 is_work(Other, _, _) ->
     is_port(Other).
+
+%% A process that was never seen alive outside is taken for work, whose pid has to stay local.
+unless_dead(Pid, Before) ->
+    case maps:get(Pid, Before, none) =:= outside orelse is_process_alive(Pid) of
+        true -> outside;
+        false -> work_name()
+    end.
+
+work_name() -> {work, quorate_tree_runtime:vm()}.
 
 is_supervised(Pid) when node(Pid) =:= node() ->
     case process_info(Pid, parent) of
@@ -231,14 +228,14 @@ if_durable(pid, Pid, #proc{pid = Holder}) when node(Pid) =:= node() ->
         orelse quorate_tree_otp:is_task_of(Holder, Pid),
     case IsOwn andalso quorate_tree_work:is_work(Pid) andalso not is_supervised(Pid)
         orelse Pid =:= whereis(quorate_inside) of
-        true -> {ok, {work, vm()}};
+        true -> {ok, work_name()};
         false -> {error, pid}
     end;
 if_durable(reference, Ref, _) ->
     case {quorate_tree_runtime:is_resource(Ref), quorate_tree_runtime:socket(Ref)} of
         {false, _} -> {ok, own};
         {true, none} -> {error, resource};
-        _ -> {ok, {work, vm()}}
+        _ -> {ok, work_name()}
     end;
 %% The loss of that timer is reported already.
 if_durable(timer, _, #proc{reading = #{waits := #{hints := Hints}}}) ->

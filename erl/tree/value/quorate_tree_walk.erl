@@ -5,7 +5,7 @@
 -module(quorate_tree_walk).
 
 -export([new/4, update/3, list/1, procs/1, pids/1, map/2, with_options/2,
-         free_key/1, aliases/2, names/2, work/1]).
+         free_key/1, aliases/2, names/2, work/1, has_exited_on_signal/3]).
 
 -export_type([mode/0]).
 
@@ -96,6 +96,15 @@ work(#proc{kind = server, pid = Server, rule = Rule, first = #{hooked := Since}}
             not quorate_tree_work:holds_data(Pid)];
 work(_) ->
     [].
+
+%% @doc Returns whether a restored process has exited on a signal of interrupted work.
+-spec has_exited_on_signal(quorate_tree:path(), #proc{}, #tree{}) -> boolean().
+has_exited_on_signal(Path, #proc{saved = #{pending := Items, at := At}}, Tree) ->
+    lists:keymember(work, 1, Items)
+        andalso is_map_key(quorate_tree_crashes:signals(Path, At),
+                           quorate_tree_collector:crashes(Tree#tree.wrapper));
+has_exited_on_signal(_, _, _) ->
+    false.
 
 %% Internals
 
@@ -331,7 +340,8 @@ remove(_, Key, _, {#proc{children = Children, others = Others} = Parent, Walk})
 %% Nor does a stopping node, whose sandboxes send `shutdown' to all that are linked to them.
 remove(Path, Key, Exit, {#proc{children = Children, others = Others} = Parent, Walk}) ->
     {#proc{kind = Kind, origin = Origin, token = Token} = Child, Rest} = maps:take(Key, Children),
-    has_exited_on_signal(Path ++ [Key], Child, Walk) andalso throw(roll_back),
+    %% After the rollback it runs with its state, and the signal is set aside.
+    has_exited_on_signal(Path ++ [Key], Child, Walk#walk.tree) andalso throw(roll_back),
     IsStopping = Exit =/= error andalso quorate_leaving:is_announced(),
     HasFailed = case Exit of
                     {ok, {How, _}} -> How =:= crashed orelse Kind =:= supervisor orelse IsStopping;
@@ -354,15 +364,6 @@ remove(Path, Key, Exit, {#proc{children = Children, others = Others} = Parent, W
         {false, _} ->
             {Proc, Walk}
     end.
-
-%% Its supervisor won't restart it. After the rollback it has its state, and the signal is set
-%% aside.
-has_exited_on_signal(Path, #proc{saved = #{pending := Items, at := At}}, #walk{tree = Tree}) ->
-    lists:keymember(work, 1, Items)
-        andalso is_map_key(quorate_tree_crashes:signals(Path, At),
-                           quorate_tree_collector:crashes(Tree#tree.wrapper));
-has_exited_on_signal(_, _, _) ->
-    false.
 
 set_aside(Path, Why, Entry, #walk{tree = Tree} = Walk) ->
     Walk#walk{tree = quorate_tree_value:set_aside(Path, Why, Entry, Tree)}.

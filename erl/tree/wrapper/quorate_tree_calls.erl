@@ -49,8 +49,8 @@ await_down(Pid, #wrapper{control = Control}) ->
     [receive
          ?REPLY(Ref, Reply) -> {Ref, {ok, Reply}};
          {'DOWN', Ref, _, _, Why} -> {Ref, {error, {ended, Why}}}
-     end || {Ref, #call{process = Called}} <- maps:to_list(quorate_tree_control:active(Control)),
-            Called =:= Pid].
+     end || {Ref, #call{process = Called, has_reply = false}}
+                <- maps:to_list(quorate_tree_control:active(Control)), Called =:= Pid].
 
 %% @doc Carries out an effect that ends a call.
 -spec finish(quorate_tree_control:effect(), #wrapper{}) -> ok.

@@ -158,7 +158,7 @@ event({deferred, Ref}, Now, #control{active = Active, phase = Phase} = State) ->
     case Active of
         #{Ref := #call{is_saved = true, is_deferred = false} = Call} ->
             {Running, Done} = members(Phase),
-            Deferred = Call#call{is_deferred = true, until = deferred_until(Call, Now)},
+            Deferred = defer(Call#call{is_deferred = true}, Now),
             State#control{active = Active#{Ref := Deferred}, phase = group(Running - 1, Done),
                           must_retry = true};
         #{} ->
@@ -261,9 +261,13 @@ running_until(#call{request = {run, _}, ms = Ms}, Now) -> Now + Ms;
 running_until(#call{is_saved = true, until = Until}, _) -> Until + ?GRACE_MS;
 running_until(#call{until = Until}, _) -> Until.
 
-deferred_until(#call{relayed = #relayed{}, is_abandoned = false}, Now) -> Now + ?DEFERRED_MS;
-deferred_until(#call{request = {root, _}}, Now) -> Now + ?DEFERRED_MS;
-deferred_until(#call{until = Until}, _) -> Until.
+defer(#call{relayed = #relayed{}, is_abandoned = false} = Call, Now) ->
+    Call#call{until = Now + ?DEFERRED_MS};
+%% Nobody reports that this caller has given up, so only a young reply keeps the tree from stopping.
+defer(#call{request = {root, _}, until = Until} = Call, Now) ->
+    Call#call{until = Now + ?DEFERRED_MS, awaited = Until};
+defer(Call, _) ->
+    Call.
 
 %% From here on rule 3 covers it again, also for a crash that the wrapper has yet to hear of.
 rejoin({Ref, Result}, #control{active = Active} = State) when is_map_key(Ref, Active) ->
@@ -276,7 +280,9 @@ ended(_, #control{tree = {down, _}} = State) ->
     State; % the rollback fails it
 ended({Ref, {ok, _}} = Reply, #control{active = Active, answered = Answered} = State)
   when (map_get(Ref, Active))#call.is_deferred ->
-    State#control{answered = [Reply | Answered]};
+    Call = (map_get(Ref, Active))#call{has_reply = true},
+    emit({forget, Ref},
+         State#control{answered = [Reply | Answered], active = Active#{Ref := Call}});
 ended({Ref, Result}, #control{active = Active, phase = Phase} = Before) ->
     {#call{is_saved = IsSaved} = Call, Rest} = maps:take(Ref, Active),
     State = emit({forget, Ref}, Before#control{active = Rest}),
@@ -440,10 +446,13 @@ next_snapshot(Now, #control{phase = Phase, waiting = Waiting, unsaved_since = Si
             State
     end.
 
+%% Deferred replies have had their time as work, while the tree still took calls.
 drain(Now, #control{mode = {draining, _}, active = Before} = State) ->
-    Limit = fun(_, #call{awaited = At} = Call) -> Call#call{awaited = min(At, Now + ?DRAIN_MS)} end,
+    Limit = fun(_, #call{is_deferred = true} = Call) -> Call;
+               (_, #call{awaited = At} = Call) -> Call#call{awaited = min(At, Now + ?DRAIN_MS)}
+            end,
     Active = maps:map(Limit, Before),
-    case [At || #call{awaited = At} <- maps:values(Active), At > Now] of
+    case [At || #call{awaited = At, is_deferred = false} <- maps:values(Active), At > Now] of
         [] -> read({final, Now + ?FINAL_MS}, State#control{active = Active});
         Times -> wake(lists:max(Times), State#control{active = Active})
     end.

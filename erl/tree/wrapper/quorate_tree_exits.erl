@@ -3,7 +3,7 @@
 %% @doc What carried messages mean for the end of a tree. A part of quorate_tree_wrapper.
 -module(quorate_tree_exits).
 
--export([must_stay/0, reason/3, during_start/3, store_crashes/2, store_exit/4, drop_saved/2]).
+-export([must_stay/1, reason/3, during_start/3, store_crashes/2, store_exit/4, drop_saved/2]).
 
 -include("../quorate_tree.hrl").
 
@@ -12,10 +12,14 @@
 
 %% @doc Returns whether the root has exited on a `DOWN' that is due to going back in time. No other
 %% message of the root can reach the limit under one wrapper.
--spec must_stay() -> boolean().
-must_stay() ->
-    lists:any(fun({{Path, _}, Count}) -> Path =:= [] andalso Count >= quorate_tree_crashes:limit()
-              end, maps:to_list(quorate_tree_collector:crashes(self()))).
+%% In a durable tree it also stays if any process has exited on a signal of interrupted work.
+-spec must_stay(#tree{} | undefined) -> boolean().
+must_stay(Tree) ->
+    Counts = quorate_tree_collector:crashes(self()),
+    [] =/= [[] || {{[], Hash}, Count} <- maps:to_list(Counts), is_integer(Hash),
+                  Count >= quorate_tree_crashes:limit()]
+        ++ [Path || Tree =/= undefined, {Path, Proc} <- quorate_tree_walk:list(Tree),
+                    quorate_tree_walk:has_exited_on_signal(Path, Proc, Tree)].
 
 %% @doc Returns the reason with which the wrapper follows its root. In a durable tree no crash may
 %% look like a normal exit. A supervisor that gives up exits with `shutdown', and so does a server

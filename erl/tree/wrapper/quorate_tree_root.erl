@@ -97,7 +97,7 @@ stop(Reason, #wrapper{freeze = Held} = Before) ->
 -spec exited(term(), #wrapper{}) -> no_return().
 exited(Given, #wrapper{host = Host, tree = Tree, options = Options} = Wrapper) ->
     Reason = quorate_tree_exits:reason(Given, Tree, Options),
-    case quorate_tree_exits:must_stay() of
+    case quorate_tree_exits:must_stay(Wrapper#wrapper.tree) of
         true ->
             leave({quorate_tree, {exited_on_restored_down, Reason}}, Wrapper);
         false ->

@@ -69,11 +69,12 @@ by_owner(#wrapper{tree = Tree, options = Options, work = Work} = Wrapper) ->
     IsDurable = quorate_tree_spec:is_durable(Options),
     Seen = [{Stamps, Handle} || IsDurable, {Handle, Until, Stamps} <- maps:values(Work),
                                 quorate_deadline:now_ms() < Until]
-        ++ [{Pid, Ref} || {Ref, #call{process = Pid}} <- deferred(Wrapper)],
+        ++ [{Pid, Ref} || {Ref, #call{process = Pid, awaited = Until}} <- deferred(Wrapper),
+                          quorate_deadline:now_ms() < Until],
     Known = maps:groups_from_list(fun({Owner, _}) -> Owner end, fun({_, Each}) -> Each end, Seen),
     [{Path, Module, Handle}
      || {Path, #proc{module = Module} = Proc} <- quorate_tree_walk:list(Tree),
-        Handle <- of_process(Proc, IsDurable, Known)]
+        Handle <- of_process(Proc, IsDurable, Known) ++ unread_sockets(Proc)]
         ++ [{[], Module, Pid} || {Module, Pid, _} <- of_runs(Tree)].
 
 of_process(#proc{kind = task, pid = Pid, origin = Origin, rule = Rule}, _, _)
@@ -83,6 +84,15 @@ of_process(#proc{pid = Server, first = #{stamps := Stamps}} = Proc, IsDurable, K
     [Pid || {Pid, _, Function} <- quorate_tree_walk:work(Proc), IsDurable orelse Function =:= task]
         ++ maps:get(Stamps, Known, []) ++ maps:get(Server, Known, []);
 of_process(_, _, _) ->
+    [].
+
+unread_sockets(#proc{pid = Pid, first = #{ports := OfInit},
+                     reading = #{waits := #{work := Read}}}) ->
+    case process_info(Pid, links) of
+        {_, Links} -> [Port || Port <- Links -- OfInit, is_port(Port), not is_map_key(Port, Read)];
+        undefined -> []
+    end;
+unread_sockets(_) ->
     [].
 
 deferred(#wrapper{control = Control, options = #{durable := true}}) ->

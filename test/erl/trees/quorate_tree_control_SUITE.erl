@@ -125,6 +125,7 @@ happen({ends, Number}, #{running := Running, answered := Answered} = World) ->
 happen({defers, Number}, #{deferred := Deferred} = World) ->
     step({deferred, Number}, World#{deferred := [Number | Deferred]});
 happen({fails, Number}, World) ->
+    ?assertNot(lists:member(Number, map_get(answered, World)), "an exit undoes a reply"),
     step({ended, Number, {error, {ended, bug}}}, World);
 %% That child alone returns to the last snapshot.
 happen({crash, Child}, #{tree := Tree, kept := Kept} = World) ->

@@ -20,7 +20,7 @@ cases() ->
      a_result_in_the_mail, an_owner_exits_on_the_signal, data_is_no_work, keys_and_values,
      a_new_release, timeouts_of_init, a_stop_on_a_timer, what_keeps_it_awake, after_start,
      after_start_of_a_new_child, many_members, each_way_to_spawn, check_sees_work,
-     an_unlinked_task].
+     an_unlinked_task, after_a_failed_signal, a_task_of_init, what_init_makes_anew].
 
 on_node(Config, Fun) ->
     ok = ct_elixir:load(Config),
@@ -230,6 +230,51 @@ an_owner_exits_on_the_signal(Config) ->
              ?assertMatch([{_, message}], ct_trees:aside(), {Place, Restart, Exit})
          end || Place <- [root, child], Restart <- [permanent, transient, temporary],
                 Exit <- [{exit, no_clause}, {then, stop}]]
+    end).
+
+after_a_failed_signal(Config) ->
+    on_node(Config, fun() ->
+        ct_waits:set_flag(true),
+        On = #{{down, ref} => [{if_set, flag, {exit, no_clause}}]},
+        create((ct_waiter:child(a, [], On))#{restart => transient}),
+        Work = fun() -> element(2, spawn_monitor(?MODULE, forever, [])) end,
+        ok = call(a, [{keep, ref, {apply, erlang, apply, [Work, []]}}]),
+        Old = call(a, {get, ref}),
+        lose(),
+        ?awaitMatch([_], ct_trees:aside()),
+        ?assertNotEqual(Old, call(a, {get, ref})),
+        ct_waits:set_flag(false),
+        ok = quorate_tree:resend(tree, a),
+        ?assertEqual([{down, ref}], state(a)),
+        ok = quorate:cast(tree, {do, last, [{then, stop}]}),
+        ct_releases:await_status(tree, not_found)
+    end).
+
+%% The new task takes the place of the old one, and its owner gets the result.
+a_task_of_init(Config) ->
+    on_node(Config, fun() ->
+        Load = ct_trees:barrier(),
+        create([server(a, fun() -> ?TASKS:async_nolink(tasks, Load) end)]),
+        Old = ct_trees:reached(),
+        lose(),
+        #{pid := New, ref := Ref} = state(a),
+        ?assertEqual({false, New}, {is_process_alive(Old), ct_trees:reached()}),
+        New ! go,
+        ?awaitMatch({got, {'DOWN', Ref, _, _, normal}}, state(a))
+    end).
+
+what_init_makes_anew(Config) ->
+    on_node(Config, fun() ->
+        create([named(a, fun() ->
+                                 'Elixir.Registry':register(topics, erlang:unique_integer(), nil),
+                                 gen_udp:open(0, [{ip, loopback}])
+                         end)]),
+        Keys = 'Elixir.Registry':keys(topics, whereis(a)),
+        ok = call(a, fun({ok, Socket}) -> gen_udp:close(Socket) end),
+        cycle(),
+        {_, Links} = process_info(whereis(a), links),
+        ?assertEqual({Keys, []}, {'Elixir.Registry':keys(topics, whereis(a)),
+                                  lists:filter(fun erlang:is_port/1, Links)})
     end).
 
 data_is_no_work(Config) ->
