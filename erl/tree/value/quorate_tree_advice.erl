@@ -121,7 +121,7 @@ applies(_) ->
     true.
 
 %% Only a unique key can be a name. Phoenix.PubSub also dispatches on the other nodes.
-reaches_one_node(Module, Registry) ->
+reaches_one_node('Elixir.Registry' = Module, Registry) ->
     try Module:whereis_name({Registry, ?MODULE}) of
         _ -> false
     catch
