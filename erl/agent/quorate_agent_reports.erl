@@ -77,7 +77,7 @@ flush_all(#state{postponed = Postponed, lease = Lease} = State) ->
     case map_size(Postponed) > 0 andalso quorate_lease:member(Lease) =/= undefined of
         true ->
             Reports = maps:values(maps:remove(asleep, Postponed))
-                ++ [Sleeps || #{asleep := Sleeps} <- [Postponed]],
+                ++ maps:values(maps:with([asleep], Postponed)),
             lists:foldl(fun report/2, State#state{postponed = #{}}, Reports);
         false ->
             flush(State)

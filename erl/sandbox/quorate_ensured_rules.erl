@@ -60,9 +60,10 @@ compare(_, {error, _}, _) ->
     ok.
 
 %% A module's `child_spec' may name another module, but isolated code must not run here.
-modules(#{spec := Spec} = Given) ->
-    [module(quorate_tree_spec:unloaded_spec(Spec))
-     | [module(quorate_tree_spec:spec(Spec)) || maps:get(isolation, Given, false) =:= false]];
+modules(#{spec := Spec, isolation := Policy}) when Policy =/= false ->
+    [module(quorate_tree_spec:unloaded_spec(Spec))];
+modules(#{spec := Spec}) ->
+    [module(quorate_tree_spec:unloaded_spec(Spec)), module(quorate_tree_spec:spec(Spec))];
 modules(#{}) ->
     [].
 
