@@ -133,41 +133,48 @@ defmodule Quorate.Case do
   @spec crash!(module(), Quorate.Server.key()) :: :ok
   def crash!(module, key) do
     {kind, id} = target!(module, key)
-    %{pid: pid} = running!(id)
+    %{pid: pid} = running!(id, kind)
     killer = if kind == :tree, do: :quorate_test_trees, else: :quorate_server_interrupt
     :ok = :erpc.call(node(pid), killer, :crash, [pid], 4 * @wait_ms)
-    await(id, "restart", fn -> running!(id).pid != pid end)
+
+    with :timeout <- await(fn -> running!(id, kind).pid != pid end),
+         do: raise("#{kind} #{id} did not restart in time")
   end
 
   @doc "Puts a server or a tree to sleep, and waits for that. The next call loads its saved state."
   @spec sleep!(module(), Quorate.Server.key()) :: :ok
   def sleep!(module, key) do
     {kind, id} = target!(module, key)
-    %{epoch: epoch} = ok!(Quorate.sandbox(id), id)
+    %{epoch: epoch} = ok!(Quorate.sandbox(id), id, kind)
     # The cluster wakes a server or a tree at once if its timer is due by the real clock.
     may_wake = kind == :tree or :quorate_server_table.is_manual()
 
-    await(id, "sleep", fn ->
-      case ok!(Quorate.sandbox(id), id) do
+    has_slept = fn ->
+      case ok!(Quorate.sandbox(id), id, kind) do
         %{status: :sleeping} -> true
         %{epoch: later} when may_wake and later > epoch -> true
         %{moving: true} -> false
         %{} -> Quorate.sleep(id) && false
       end
-    end)
+    end
+
+    with :timeout <- await(has_slept) do
+      cause = if kind == :tree, do: Quorate.Case.Trees.why_awake(id, @wait_ms)
+      raise "#{kind} #{id} did not sleep in time#{cause}"
+    end
   end
 
   @doc "Moves a server or a tree to another node, and returns that node. Raises if there is none."
   @spec move!(module(), Quorate.Server.key()) :: node()
   def move!(module, key) do
-    {_kind, id} = target!(module, key)
-    %{worker: from} = running!(id)
-    workers = with {:error, _} = error <- Quorate.workers(), do: ok!(error, id)
+    {kind, id} = target!(module, key)
+    %{worker: from} = running!(id, kind)
+    workers = with {:error, _} = error <- Quorate.workers(), do: ok!(error, id, kind)
     nodes = for %{name: node, up: true, serves: :all, standing: :open} <- workers, do: node
     to = List.first(nodes -- [from]) || raise "move!/2 needs a second node that runs Quorate"
     clock = [:quorate_server_table.scope(), :quorate_server_table.offset()]
     :ok = :erpc.call(to, :quorate_server_clock, :share, clock, @wait_ms)
-    ok!(:quorate.move_sandbox(id, to, %{timeout: @wait_ms}), id).worker
+    ok!(:quorate.move_sandbox(id, to, %{timeout: @wait_ms}), id, kind).worker
   end
 
   @doc """
@@ -290,17 +297,21 @@ defmodule Quorate.Case do
   # Quorate.stop_sandbox/1 would warn of unfinished work, which a test may well leave.
   defp delete_quietly(id), do: :quorate_client.once(:quorate, :stop_sandbox, [id], @wait_ms)
 
-  defp running!(id), do: ok!(Quorate.await_sandbox(id, timeout: @wait_ms), id)
+  defp running!(id, kind), do: ok!(Quorate.await_sandbox(id, timeout: @wait_ms), id, kind)
 
-  defp ok!({:ok, value}, _), do: value
-  defp ok!({:error, :not_found}, id), do: raise("server #{id} doesn't exist; call it first")
-  defp ok!({:error, reason}, id), do: raise("server #{id}: #{inspect(reason)}")
+  defp ok!(result, id, kind \\ :server)
+  defp ok!({:ok, value}, _, _), do: value
 
-  defp await(id, what, check, until \\ System.monotonic_time(:millisecond) + @wait_ms) do
+  defp ok!({:error, :not_found}, id, :server),
+    do: raise("server #{id} doesn't exist; call it first")
+
+  defp ok!({:error, reason}, id, kind), do: raise("#{kind} #{id}: #{inspect(reason)}")
+
+  defp await(check, until \\ System.monotonic_time(:millisecond) + @wait_ms) do
     cond do
       check.() -> :ok
-      System.monotonic_time(:millisecond) > until -> raise "server #{id} did not #{what} in time"
-      true -> Process.sleep(2) && await(id, what, check, until)
+      System.monotonic_time(:millisecond) > until -> :timeout
+      true -> Process.sleep(2) && await(check, until)
     end
   end
 

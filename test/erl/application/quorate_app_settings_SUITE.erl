@@ -13,7 +13,7 @@
          without_a_home_a_directory_must_be_given/1, a_cluster_grows_by_itself/1,
          other_settings_are_passed_on/1, values_as_people_type_them/1,
          misleading_values_are_refused/1, a_missing_value_names_no_zone/1,
-         autostart_may_be_a_string/1]).
+         autostart_may_be_a_string/1, a_release_refuses_local_keys/1]).
 
 -define(NODE, 'w1@127.0.0.1').
 -define(JOURNAL, #{dir => {dir_of, ?NODE}, size => 16777216}).
@@ -38,6 +38,18 @@ nothing_set_gives_an_embedded_member(_) ->
                         others => [], capacity => #{}, max_load => #{}, journal => ?JOURNAL,
                         lookups => memory, cluster => <<"default">>}},
                  read([])).
+
+%% The start scripts of releases pass -boot_var.
+a_release_refuses_local_keys(_) ->
+    ?assertMatch({ok, #{local_keys := true}}, read([{local_keys, true}])),
+    Paths = [filename:dirname(code:which(Module)) || Module <- [?MODULE, quorate_app_settings]],
+    {ok, Peer, _} = peer:start_link(#{connection => standard_io, wait_boot => 60000,
+                                      args => ["-boot_var", "RELEASE_LIB", "lib", "-pa" | Paths]}),
+    Read = fun(IsOn) -> peer:call(Peer, erlang, apply, [fun read/1, [[{local_keys, IsOn}]]], 60000)
+           end,
+    ?assertMatch({error, "quorate: local_keys is only for tests" ++ _}, Read(true)),
+    ?assertMatch({ok, #{local_keys := false}}, Read(false)),
+    peer:stop(Peer).
 
 a_missing_value_names_no_zone(_) ->
     [?assertEqual(read([]), read([Setting]))

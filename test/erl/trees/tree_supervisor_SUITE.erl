@@ -9,12 +9,14 @@
 -import(quorate_ct, [on/2]).
 
 -define(WAIT_MS, 60000).
+-define(CASE, 'Elixir.Quorate.Case').
 -define(SHARED, [1, 2, 3]).
 
 suite() -> [{timetrap, {seconds, 240}}].
 
 all() ->
     [a_refusal_reaches_each_caller, a_saved_state_survives_a_refusal, a_timeout_deletes_nothing,
+     a_test_moves_its_tree, a_test_learns_why_its_tree_stays_awake,
      many_sleepers_get_no_relays, three_nodes_through_a_rolling_restart].
 
 init_per_suite(Given) ->
@@ -56,6 +58,28 @@ a_timeout_deletes_nothing(Config) -> on(first(Config), fun() ->
      || Result <- [{stop, late}, {ok, 41}]],
     ?assertEqual(42, add({via, quorate_tree, "room:slow"})),
     ok = quorate_supervisor:terminate_child(rooms, slow)
+end).
+
+%% Quorate.Case, whose own tests have only one node.
+a_test_moves_its_tree(Config) -> with_elixir(Config, fun() ->
+    {ok, Pid} = open(moved, {ok, 0}),
+    [begin
+         From = gen_server:call(Pid, node, ?WAIT_MS),
+         To = ?CASE:'move!'(Module, Id),
+         ?assertNotEqual(From, To),
+         ?assertEqual({To, Count}, {gen_server:call(Pid, node, ?WAIT_MS), add(Pid)})
+     end || {Count, Module, Id} <- [{1, rooms, moved}, {2, 'Elixir.Quorate.Tree', id(moved)}]],
+    ok = quorate_supervisor:terminate_child(rooms, moved)
+end).
+
+a_test_learns_why_its_tree_stays_awake(Config) -> with_elixir(Config, fun() ->
+    {ok, Pid} = open(busy, {ok, 0}),
+    ok = gen_server:call(Pid, start_task, ?WAIT_MS),
+    ?assertError(#{message := <<"tree room:busy did not sleep in time, because a task", _/binary>>},
+                 ?CASE:'sleep!'(rooms, busy)),
+    ok = ?CASE:'crash!'(rooms, busy),
+    ok = ?CASE:'sleep!'(rooms, busy),
+    ok = quorate_supervisor:terminate_child(rooms, busy)
 end).
 
 many_sleepers_get_no_relays(Config) ->
@@ -103,7 +127,13 @@ init(configured) -> persistent_term:get(?MODULE, {ok, 0});
 init({ask, Pid}) -> Pid ! {starting, self()}, receive {result, Result} -> Result end;
 init(Result) -> Result.
 
-handle_call(add, _, Count) -> {reply, Count + 1, Count + 1}.
+handle_call(add, _, Count) -> {reply, Count + 1, Count + 1};
+handle_call(node, _, Count) -> {reply, node(), Count};
+handle_call(start_task, _, Count) ->
+    _ = spawn_monitor(timer, sleep, [infinity]),
+    {reply, ok, Count}.
+
+handle_info({'DOWN', _, process, _, _}, Count) -> {noreply, Count}.
 
 %% A user keeps opening the shared rooms, and opens and closes a room of its own.
 
@@ -173,6 +203,11 @@ each(Ids, Config, Fun) ->
          Requests = [erpc:send_request(node(), fun() -> Fun(Id) end) || Id <- Batch],
          lists:foreach(fun erpc:receive_response/1, Requests)
      end) || Batch <- maps:values(Batches)].
+
+with_elixir(Config, Fun) ->
+    Elixir = os:cmd("elixir -e 'IO.write(:code.lib_dir(:elixir))' 2>/dev/null"),
+    true = quorate_ct:call(first(Config), code, add_pathz, [filename:join(Elixir, "ebin")]),
+    on(first(Config), Fun).
 
 first(Config) -> hd(?config(workers, Config)).
 

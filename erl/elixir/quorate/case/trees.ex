@@ -39,6 +39,18 @@ defmodule Quorate.Case.Trees do
     end
   end
 
+  @doc "Returns the end of the message about a tree that has refused to sleep."
+  @spec why_awake(binary(), timeout()) :: String.t()
+  def why_awake(id, timeout) do
+    with {:ok, %{status: :running, worker: node}} <- Quorate.sandbox(id),
+         true <- :rpc.call(node, :quorate_node_table, :flag, [id, :has_work], timeout) do
+      ", because a task or a request of it is still running; let that end first, " <>
+        "or interrupt it with crash!/2"
+    else
+      _ -> ""
+    end
+  end
+
   defp report!(_id, []), do: :ok
 
   defp report!(id, problems) do
