@@ -213,6 +213,8 @@ unregister_name(Name) -> quorate_tree_names:unregister_name(Name).
 %% @doc Returns the process that has a name, or `undefined' if there certainly is none. Outside of
 %% the tree the result is a relay on this node, which works until the tree is deleted. Exits without
 %% a quorum, or if the tree doesn't answer within 15 seconds.
+%%
+%% Monitor a pid that you keep: a full node ends the unmonitored relays of sleeping trees.
 -spec whereis_name(name()) -> pid() | undefined.
 whereis_name(Name) -> quorate_tree_names:whereis_name(Name).
 

@@ -31,7 +31,8 @@ defmodule Quorate.Tree.Registry do
 
   The pid of such a name belongs to a relay on the caller's node. It works until the tree is deleted
   or that node stops, so a monitor of it reports neither a move nor the exit of a child. A tree
-  that has looked up another gets a new relay wherever it starts.
+  that has looked up another gets a new relay wherever it starts. A node that is short of processes
+  or memory ends the relays of sleeping trees that nobody monitors, so monitor a pid that you keep.
 
   `GenServer.stop/1` ends both the server and the relay. `DynamicSupervisor.terminate_child/2` takes
   the pid if that supervisor has such a name too; `Quorate.stop_sandbox/1` deletes a whole tree.
