@@ -7,7 +7,7 @@
 -export([own/0]).
 -export([new/1, started/2, write/3, tell/2, note/2, reply/3, name/1, processes/1]).
 -export([is_isolated/0, fits/1, too_large/1]).
--export([has_lease/1, fail_call/3]).
+-export([has_lease/1]).
 
 -export_type([host/0, event/0]).
 
@@ -117,15 +117,6 @@ reply(info, {ok, Info} = Result, {inside, _}) ->
     {?TAG, Result, {ok, maps:map(fun(_, Rows) -> rows_as_text(Rows) end, Info)}};
 reply(_, Result, _) ->
     {?TAG, Result}.
-
-%% @doc Makes the plain caller of a tree's pid exit, since it would take an error for the reply.
--spec fail_call(gen_server:from(), Reason :: term(), host()) -> ok.
-fail_call(From, {ended, Reason}, Host) ->
-    fail_call(From, Reason, Host);
-fail_call(From, Reason, {inside, _} = Host) ->
-    quorate_remote:reply(From, reply(root, {error, {caller_exits, Reason}}, Host));
-fail_call(From, Reason, _) ->
-    quorate_tree_otp:fail_call(From, Reason).
 
 %% @doc Local mode needs no lease, and the keeper ends an isolated tree with its worker's.
 -spec has_lease(host()) -> boolean().

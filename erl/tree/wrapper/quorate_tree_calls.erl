@@ -68,7 +68,7 @@ finish({reply, #call{request = {root, _}, from = From}, {ok, Reply}}, _) ->
     quorate_remote:reply(From, Reply);
 finish({reply, #call{request = {root, _}, is_saved = true, from = From}, {error, Reason}},
        Wrapper) ->
-    quorate_tree_host:fail_call(From, Reason, Wrapper#wrapper.host);
+    fail_call(From, Reason, Wrapper#wrapper.host);
 finish({reply, #call{request = {root, _}}, _}, _) ->
     ok; % its caller would take an error for the reply
 finish({reply, #call{from = From, request = Request}, Result}, #wrapper{host = Host} = Wrapper) ->
@@ -76,6 +76,15 @@ finish({reply, #call{from = From, request = Request}, Result}, #wrapper{host = H
                          quorate_tree_host:reply(Request, result(Request, Result, Wrapper), Host)).
 
 %% Internals
+
+%% The plain caller of a tree's pid has to exit, since it would take an error for the reply.
+fail_call(From, {ended, Reason}, Host) ->
+    fail_call(From, Reason, Host);
+fail_call(From, Reason, {inside, _} = Host) ->
+    quorate_remote:reply(From,
+                         quorate_tree_host:reply(root, {error, {caller_exits, Reason}}, Host));
+fail_call(From, Reason, _) ->
+    quorate_tree_otp:fail_call(From, Reason).
 
 result(info, info, #wrapper{tree = Tree, rollbacks = Rollbacks, host = Host} = Wrapper) ->
     #{awake := Awake, hints := Hints} = Info = quorate_tree_report:info(Tree, Rollbacks, Host),
