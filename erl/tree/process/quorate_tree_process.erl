@@ -157,7 +157,8 @@ read(Rule, Mode, IsDurable, State) ->
     Reading = #{stamp => quorate_tree_hook:own_stamp(), body => Body, problems => Problems,
                 children => lists:usort(OfInit ++ Later),
                 hints => quorate_tree_extras:hints([Table || {_, Table} <- Tables]),
-                tables => [{Key, Table, options(Table), rows(Table)} || {Key, Table} <- Tables]},
+                tables => [{Key, Table, quorate_tree_tables:options(Table),
+                            quorate_tree_tables:rows(Table)} || {Key, Table} <- Tables]},
     Read = with_waits(Rule, Mode, Own, with_likeness(Rule, {Parts, State}, First, Reading)),
     Whole = case extras(Mode, Own) of % only now is it known who has seeded the generator
                 Extras -> Read;
@@ -176,7 +177,7 @@ read(Rule, Mode, IsDurable, State) ->
 create_tables(Saved) ->
     Present = tables(),
     ok = quorate_tree_extras:first([Table || {_, Table} <- Present]),
-    Tables = [{table(Key, Options, Present), Key} || {Key, Options} <- Saved],
+    Tables = [{quorate_tree_tables:ensure(Key, Options, Present), Key} || {Key, Options} <- Saved],
     #own{tables = Before} = Own = get(?KEY),
     _ = put(?KEY, Own#own{tables = maps:merge(Before, maps:from_list(Tables))}),
     {keep, tables()}.
@@ -288,7 +289,7 @@ examine(Wrapper, Behaviour, Given) ->
                                   || {Ref, _, timer} <- map_get(made, First),
                                      Ms <- [erlang:read_timer(Ref)], is_integer(Ms)]),
          labels = quorate_tree_extras:labels(),
-         ties = Ties, flags = flags(), tables = first_tables(Tables, Handles)}.
+         ties = Ties, flags = flags(), tables = quorate_tree_tables:first_keys(Tables, Handles)}.
 
 %% Handles that are keys of one map can't be told apart. A short timer may have fired already.
 made(Handles, Timers) ->
@@ -416,18 +417,6 @@ flags() -> process_info(self(), [registered_name, trap_exit]).
 dictionary() ->
     maps:from_list([Entry || {Key, _} = Entry <- get(), quorate_tree_otp:is_users(Key)]).
 
-options(Table) ->
-    [ets:info(Table, type), {keypos, ets:info(Table, keypos)}, ets:info(Table, protection)]
-        ++ [Flag || Flag <- [named_table, compressed], ets:info(Table, Flag)]
-        ++ [{Key, Value} || Key <- [read_concurrency, write_concurrency],
-                            Value <- [ets:info(Table, Key)], Value =/= false].
-
-rows(Table) ->
-    case ets:info(Table, protection) of
-        public -> public;
-        _ -> quorate_tree_terms:encode(ets:tab2list(Table))
-    end.
-
 %% Internals: tables
 
 owned(Wrapper) ->
@@ -437,39 +426,11 @@ owned(Wrapper) ->
         false -> []
     end ++ quorate_table_index:owned(self()).
 
-first_tables(Tables, Handles) ->
-    ByName = maps:groups_from_list(fun(Table) -> ets:info(Table, name) end, Tables),
-    maps:from_list([{Table, case length(Twins) =:= 1 orelse ets:info(Table, named_table) of
-                                true -> Name;
-                                false -> {Name, lists:sort([At || {T, At} <- Handles, T =:= Table])}
-                            end} || {Name, Twins} <- maps:to_list(ByName), Table <- Twins]).
-
 tables() ->
     #own{wrapper = Wrapper, tables = Known} = Own = get(?KEY),
-    Tables = [{Table, table_key(Table, Known)} || Table <- owned(Wrapper)],
+    Tables = [{Table, quorate_tree_tables:key(Table, Known)} || Table <- owned(Wrapper)],
     _ = put(?KEY, Own#own{tables = maps:from_list(Tables)}),
     lists:sort([{Key, Table} || {Table, Key} <- Tables]).
-
-table_key(Table, Known) ->
-    case {ets:info(Table, named_table), Known} of
-        {true, _} -> ets:info(Table, name);
-        {false, #{Table := Key}} -> Key;
-        {false, #{}} -> {ets:info(Table, name), erlang:system_time() + quorate_tree_hook:now()}
-    end.
-
-table(Key, [Type, KeyPosition | _] = Options, Present) ->
-    case {lists:keyfind(Key, 1, Present), Key} of
-        {{_, Table}, _} ->
-            case {ets:info(Table, type), {keypos, ets:info(Table, keypos)}} of
-                {Type, KeyPosition} -> Table;
-                _ -> throw({cannot_restore, {other_table, ets:info(Table, name)}})
-            end;
-        {false, {Name, _}} -> ets:new(Name, Options);
-        {false, Name} ->
-            try ets:info(ets:new(Name, Options), id)
-            catch error:badarg -> throw({cannot_restore, {table_exists, Name}})
-            end
-    end.
 
 %% Internals: restoring
 
@@ -486,16 +447,8 @@ follow_moves(#{movable := Movable, state := Old} = Saved, Converted, Fresh) ->
                        {_, Place} <- [lists:keyfind(Timer, 1, Handles)]],
     {State, [Timer || {Timer, At} <- quorate_tree_terms:handles(State), lists:member(At, Places)]}.
 
-%% The rows of a key keep their order, which OTP 25 may reverse when it inserts a list into a bag.
-put_rows({Table, Rows}) ->
-    true = ets:delete_all_objects(Table),
-    case ets:info(Table, type) of
-        Set when Set =:= set; Set =:= ordered_set -> true = ets:insert(Table, Rows), ok;
-        _ -> lists:foreach(fun(Row) -> true = ets:insert(Table, Row) end, Rows)
-    end.
-
 put_part(rows, Tables) ->
-    lists:foreach(fun put_rows/1, Tables);
+    lists:foreach(fun quorate_tree_tables:put_rows/1, Tables);
 put_part(dictionary, Dictionary) ->
     maps:foreach(fun erlang:put/2, Dictionary);
 put_part(links, Links) ->
