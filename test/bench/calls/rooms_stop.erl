@@ -9,6 +9,7 @@
 -define(BATCH, 2000).
 -define(PLAYERS, 8).
 -define(WAIT_MS, 280000).
+-define(PROGRESS_MS, 20000).
 
 run(Signal, Numbers, {Kind, Count, Ticking} = Rooms) ->
     [Home, Other, #{os_pid := OsPid, peer := Peer} = Leaver] = Nodes =
@@ -25,7 +26,7 @@ run(Signal, Numbers, {Kind, Count, Ticking} = Rooms) ->
     [] = os:cmd(["kill -", Signal, " ", OsPid]),
     ok = calls_kit:until(fun() -> not is_process_alive(Peer) end, ?WAIT_MS),
     Exited = erlang:monotonic_time(millisecond),
-    ok = calls_kit:until(fun() -> running(Home) + running(Other) =:= Count end, ?WAIT_MS),
+    await_rooms(Count, [Home, Other], ?WAIT_MS),
     io:format("  SIG~s to the node with ~b of ~b rooms (~b tick): it exits after ~.1f s, all run "
               "after ~.1f s~n", [Signal, Leaving, Count, Ticking, (Exited - Began) / 1000,
                                  (erlang:monotonic_time(millisecond) - Began) / 1000]),
@@ -46,6 +47,20 @@ fill({Kind, Count, Ticking}, [#{node := Home} | _] = Nodes) ->
      || From <- lists:seq(0, Count - 1, ?BATCH)],
     servers_load:run(Nodes, ?CALLERS, Ticking,
                      fun(I) -> rooms_room:cast({Kind, I}, {tick, 1000}) end).
+
+%% The progress tells a slow recovery from one that has stopped.
+await_rooms(Count, Nodes, Ms) when Ms > 0 ->
+    Running = fun() -> lists:map(fun running/1, Nodes) end,
+    case calls_kit:until(fun() -> lists:sum(Running()) =:= Count end, ?PROGRESS_MS) of
+        ok ->
+            ok;
+        late ->
+            Health = calls_kit:call(hd(Nodes), quorate, perform_health_check, []),
+            io:format("  rooms that run: ~w; health: ~0p~n", [Running(), Health]),
+            await_rooms(Count, Nodes, Ms - ?PROGRESS_MS)
+    end;
+await_rooms(_, _, _) ->
+    error(rooms_missing).
 
 on(Node, Fun) -> calls_kit:call(Node, erlang, apply, [Fun, []]).
 
