@@ -241,7 +241,7 @@ after_a_failed_signal(Config) ->
         ok = call(a, [{keep, ref, {apply, erlang, apply, [Work, []]}}]),
         Old = call(a, {get, ref}),
         lose(),
-        ?awaitMatch([_], ct_trees:aside()),
+        ?awaitMatch({ok, #{set_aside := [_]}}, quorate_tree:info(tree)),
         ?assertNotEqual(Old, call(a, {get, ref})),
         ct_waits:set_flag(false),
         ok = quorate_tree:resend(tree, a),
