@@ -34,7 +34,7 @@ static bool is_preparation_due(const struct wal_writer *writer)
 }
 
 /* Returns whether a file has just failed to open because the directory was
- * deleted. No start can read this log again, so it goes on in memory: an exit
+ * deleted. No start can read this log again, so it stays in memory: an exit
  * would lose the states, which can still be backed up from their open files. */
 static bool is_directory_deleted(const struct wal_writer *writer, int rv)
 {

@@ -25,7 +25,7 @@
 -type context() :: {quorate_tree:path(), #proc{}, names()}.
 -type counterparts() :: #{name() | {ended, Work :: term()} => Handle :: term()}.
 
-%% @doc A tree that gets `carry => state' while it has outside pids or references of timers goes on
+%% @doc A tree that gets `carry => state' while it has outside pids or references of timers keeps
 %% saving those as they are. Otherwise it would lose all its changes from then on.
 -spec names(#tree{}) -> names().
 names(#tree{options = Options} = Tree) ->
