@@ -78,6 +78,7 @@ take_from(Other, Handles, Term) ->
 
 %% @doc Returns what stays the same of a term from one start to the next.
 -spec mask(term()) -> term().
+mask(Term) when ?IS_PLAIN(Term) -> Term;
 mask(Term) -> replace(fun(_) -> '_' end, Term).
 
 %% @doc Shared subterms are encoded once for each use, so a term that is small in memory may take
@@ -162,13 +163,15 @@ is_handle(Term) -> not is_function(Term) orelse erlang:fun_info(Term, type) =:= 
 find(Term, _, Found) when ?IS_PLAIN(Term) -> Found;
 find(List, At, Found) when is_list(List) -> find_in_list(List, 1, At, Found);
 find(Tuple, At, Found) when is_tuple(Tuple) -> find_in_list(tuple_to_list(Tuple), 1, At, Found);
-find(Regex, At, Found) when ?IS_REGEX(Regex) -> [{Regex, mask(At)} | Found];
+find(Regex, At, Found) when ?IS_REGEX(Regex) -> [{Regex, At} | Found];
 find(Map, At, Found) when is_map(Map) ->
-    maps:fold(fun(Key, Value, Acc) -> find(Value, [Key | At], find(Key, [key | At], Acc)) end,
-              Found, Map);
+    InKey = [key | At],
+    maps:fold(fun(Key, Value, Acc) when ?IS_PLAIN(Value) -> find(Key, InKey, Acc);
+                 (Key, Value, Acc) -> find(Value, [mask(Key) | At], find(Key, InKey, Acc))
+              end, Found, Map);
 find(Other, At, Found) ->
     case is_handle(Other) of
-        true -> [{Other, mask(At)} | Found];
+        true -> [{Other, At} | Found];
         false -> Found
     end.
 
