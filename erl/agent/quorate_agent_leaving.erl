@@ -13,8 +13,8 @@
 -define(RELEASE_LOOK_MS, 5).
 %% Of the time for the handover, this much is left for the children to terminate.
 -define(TERMINATE_MS, 1000).
-%% Sandboxes that are killed between two renewals of the lease.
--define(KILL_COUNT, 1000).
+%% Sandboxes that are killed between two renewals of the lease. On a busy host each takes 1 ms.
+-define(KILL_COUNT, 250).
 
 %% @doc Begins to hand over all sandboxes, unless that has begun.
 -spec hand_over(#state{}) -> #state{}.

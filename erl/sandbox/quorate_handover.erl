@@ -93,12 +93,10 @@ freeze(Children, Until) ->
                   until = Until}).
 
 %% @doc Waits until the servers of these children have handled the messages that they have now.
-%% They keep running.
+%% They keep running. Even the search for busy servers may time out: each process has to be
+%% scheduled for it, which takes a millisecond on a busy node.
 -spec await_current_work([pid()], Until :: integer()) -> ok | timeout.
-await_current_work(Children, Until) ->
-    Requests = [{Pid, ask(Pid)} || Child <- Children, Pid <- servers(Child, Until),
-                                   not is_idle(Pid)],
-    await_answers(maps:from_list([{Alias, Pid} || {Pid, Alias} <- Requests]), Until).
+await_current_work(Children, Until) -> ask_busy(Children, #{}, Until).
 
 %% @doc Waits for the exit of a linked child that received the exit signal. Suspended servers
 %% answer only each other meanwhile, for example calls from `terminate/2'.
@@ -208,7 +206,14 @@ tree_again(Root, Tree, #handover{freeze = Freeze} = Handover) ->
         false -> tree(Root, Handover)
     end.
 
-tree(Root, #handover{until = Until, freeze = Freeze, purpose = Purpose} = Handover) ->
+%% On a busy node, listing thousands of roots can take longer than the whole stop may.
+tree(Root, #handover{roots = [_, _ | _], until = Until} = Handover) ->
+    quorate_deadline:left(Until) > 0 orelse fail(timeout, Handover),
+    list_tree(Root, Handover);
+tree(Root, Handover) ->
+    list_tree(Root, Handover).
+
+list_tree(Root, #handover{until = Until, freeze = Freeze, purpose = Purpose} = Handover) ->
     Call = fun(Pid, Request, Ms) ->
                    case Purpose =:= quiesced orelse quorate_freeze:is_held(Pid, Freeze) of
                        true -> quorate_freeze:call(Pid, Request, Until);
@@ -398,6 +403,17 @@ is_suspended(Pid) ->
 
 %% Internals: current work
 
+ask_busy([], Requests, Until) ->
+    await_answers(Requests, Until);
+ask_busy([Child | Rest], Requests, Until) ->
+    case quorate_deadline:left(Until) of
+        0 ->
+            abandon(Requests);
+        _ ->
+            New = [{ask(Pid), Pid} || Pid <- servers(Child, Until), not is_idle(Pid)],
+            ask_busy(Rest, maps:merge(Requests, maps:from_list(New)), Until)
+    end.
+
 servers(Child, Until) ->
     try
         quorate_checkpoint:servers(quorate_checkpoint:tree(Child, fun gen_server:call/3, Until))
@@ -426,6 +442,9 @@ await_answers(Requests, Until) ->
         {'DOWN', Alias, process, _, _} when is_map_key(Alias, Requests) ->
             await_answers(maps:remove(Alias, Requests), Until)
     after quorate_deadline:left(Until) ->
-        maps:foreach(fun(Alias, _) -> true = erlang:demonitor(Alias, [flush]) end, Requests),
-        timeout
+        abandon(Requests)
     end.
+
+abandon(Requests) ->
+    maps:foreach(fun(Alias, _) -> true = erlang:demonitor(Alias, [flush]) end, Requests),
+    timeout.
