@@ -11,6 +11,7 @@
 -define(COMPLAIN_AGAIN_MS, 60000).
 %% The number of remembered incarnations that available sandboxes have outlived.
 -define(OUTLIVED_MAX, 16).
+-define(READ_BYTES, 131072).
 
 %% @doc Passes an event to the lease.
 -spec step(term(), #state{}) -> #state{}.
@@ -167,6 +168,7 @@ effect({kill_all, Why}, State) ->
     outlived(quorate_sandbox_table:size(Table), State1#state{postponed = #{}});
 effect({attached, Member, Members}, #state{waiting = Waiting} = State) ->
     ok = quorate_node_table:put_members([Member | lists:delete(Member, Members)]),
+    _ = Member =:= local orelse spawn(fun() -> enlarge_reads(Member) end),
     ok = quorate_agent_config:attached(),
     lists:foreach(fun(From) -> gen_server:reply(From, ok) end, Waiting),
     ok = record_lease(Member, State#state.lease),
@@ -268,6 +270,17 @@ connect(Member, #state{connecting = Connecting} = State) ->
         false ->
             Pid = spawn(net_kernel, connect_node, [Member]),
             State#state{connecting = Connecting#{Member => Pid}}
+    end.
+
+%% By default the runtime reads only a few kilobytes of a connection between two polls, and a busy
+%% node polls only some hundred times a second. A renewal would then wait in the socket for seconds,
+%% behind the start orders of a failover. In the mailbox it overtakes them (on_time/1).
+enlarge_reads(Member) ->
+    case net_kernel:getopts(Member, [buffer]) of
+        {ok, [{buffer, Bytes}]} when Bytes < ?READ_BYTES ->
+            net_kernel:setopts(Member, [{buffer, ?READ_BYTES}]);
+        _ ->
+            ok % large enough, closed, or no socket
     end.
 
 is_under_way(undefined) -> false;

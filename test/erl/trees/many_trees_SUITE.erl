@@ -14,7 +14,8 @@ suite() -> [{timetrap, {seconds, 120}}].
 
 all() ->
     [shared_processes_are_not_listed, the_throttle_frees_turns, saves_and_restores_fall_behind,
-     a_late_stop_saves_first, a_restore_that_timed_out_is_repeated].
+     the_steps_before_the_saves_end_in_time, a_late_stop_saves_first,
+     orders_are_read_in_bulk, a_restore_that_timed_out_is_repeated].
 
 init_per_testcase(_, Given) ->
     Config = [{context, quorate_ct:start(many)} | Given],
@@ -115,6 +116,16 @@ occupy(Kind) ->
     end),
     receive {Pid, _} -> Pid end.
 
+%% On a busy node, examining each child would leave a stop no time for the final checkpoints.
+the_steps_before_the_saves_end_in_time(_) ->
+    Children = [spawn_link(timer, sleep, [infinity]) || _ <- [first, second]],
+    Steps = fun(Until) ->
+                    {quorate_handover:await_current_work(Children, Until),
+                     quorate_handover:quiesce(Children, Until)}
+            end,
+    ?assertEqual({ok, ok}, Steps(quorate_deadline:in(60000))),
+    ?assertEqual({timeout, {error, timeout}}, Steps(quorate_deadline:in(0))).
+
 %% To stop all of these trees takes longer than the node has, but saving them is quick.
 a_late_stop_saves_first(Config) ->
     Count = 200,
@@ -148,6 +159,15 @@ terminate(_, _) ->
     {ok, Counters} = quorate_node_table:counters(Id),
     _ = quorate_node_table:next_write(Counters),
     timer:sleep(3000).
+
+%% With small reads, a busy node gets its renewals too late. `room-stops' shows that effect.
+orders_are_read_in_bulk(Config) ->
+    [#{node := Member}] = ?config(members, Config),
+    on(worker("w", Config), fun() ->
+        ?awaitMatch({ok, [{buffer, 131072}]}, net_kernel:getopts(Member, [buffer])),
+        true = erlang:disconnect_node(Member),
+        ?awaitMatch({ok, [{buffer, 131072}]}, net_kernel:getopts(Member, [buffer]))
+    end).
 
 a_restore_that_timed_out_is_repeated(Config) -> on(worker("w", Config), fun() ->
     Starts = atomics:new(1, []),
