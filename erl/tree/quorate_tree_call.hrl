@@ -24,5 +24,7 @@
          is_deferred = false :: boolean(),         % its callback has returned without a reply
          has_reply = false :: boolean(),           % that reply has come, and its monitor has ended
          is_abandoned = false :: boolean(),        % its caller has stopped waiting
+         %% Until then its deferred reply counts as running work.
+         work_until = always :: quorate_deadline:deadline() | always,
          %% Until then it delays a handover.
          awaited = always :: quorate_deadline:deadline() | always}).

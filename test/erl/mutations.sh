@@ -212,7 +212,7 @@ try_control tree_hung_call \
     a_hung_call_rolls_back
 try_control tree_call_during_snapshot 's/element(1, Phase) =:= open ->/element(1, Phase) =\/= writing ->/' \
     a_reply_follows_its_snapshot
-try tree_cast_overtakes erl/tree/wrapper/quorate_tree_control.erl 's/Same =:= Relay, Earlier < Number/&, Earlier < 0/' \
+try tree_cast_overtakes erl/tree/wrapper/quorate_tree_request.erl 's/Same =:= Relay, Earlier < Number/&, Earlier < 0/' \
     tree_names_SUITE messages_keep_their_order
 relay=erl/tree/names/quorate_tree_relay.erl
 try relay_repeats_a_call $relay 's/Mail#mail.action =:= find end/is_record(Mail, mail) end/' \

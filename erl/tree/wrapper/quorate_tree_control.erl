@@ -2,22 +2,7 @@
 %% @private
 %% @doc All decisions of a tree's wrapper, without processes, clocks or messages. The wrapper turns
 %% its messages into events, and carries out the effects in their order. Rules 1 to 3 are those of
-%% README.md.
-%%
-%% Saved calls run in groups, which share a snapshot and a write. Other snapshots, such as for a
-%% checkpoint, go from `idle' to `reading' and back. A rollback leads from any phase to `idle'.
-%%
-%% ```
-%%   idle --a saved call begins--> open --one ends--> closing --all have ended--> reading
-%%     ^                      (others may join)          ^---the snapshot fails----' |
-%%     '-----------the write ends, and all get their replies--------- writing <------'
-%% '''
-%%
-%% In a durable tree a call leaves its group when its reply is deferred. Once it has that reply, it
-%% joins the next group as a call that has ended.
-%%
-%% No snapshot begins during a write, so a checkpoint never gets an older state than a write that
-%% began before it (quorate_writer).
+%% README.md, and quorate_tree_phase shows how saved calls share a write.
 -module(quorate_tree_control).
 
 -export([new/0, step/3, wake_at/1, active/1, unsaved/1, is_behind/2, is_running/1, is_at_rest/1]).
@@ -27,9 +12,12 @@
 
 -include("../quorate_tree_call.hrl").
 
+-import(quorate_tree_phase, [group/2, members/1, done/1, may_read/1, without_late/2]).
+-import(quorate_tree_request, [kind/1, of_kind/2, is_for_a_child/1, latest/1, running_until/2]).
+
 -type time() :: quorate_deadline:deadline().
 -type result() :: {ok, term()} | {error, term()}.
--type done() :: [{#call{}, result()}].
+-type done() :: quorate_tree_phase:done().
 -type written() :: ok | {error, term()}.
 -type outcome() :: ok | again | timeout.
 -type cause() :: {Failed :: #call{}, Reason :: term()} | crashed | restarted | restore | reset.
@@ -62,10 +50,7 @@
       | {acknowledge, gen_server:from()} | thaw.
 
 -record(control,
-        {phase = idle :: idle | {open, Running :: pos_integer()}
-                       | {closing, Running :: non_neg_integer(), done()}
-                       | {reading, save | info | final | resumed | reset, done()}
-                       | {writing, done()},
+        {phase = idle :: quorate_tree_phase:phase(),
          %% When the first saved call since the last snapshot began, even if it has timed out.
          unsaved_since = none :: integer() | none,
          mode = running :: running | {draining, [gen_server:from()]}
@@ -87,19 +72,13 @@
 
 -opaque control() :: #control{}.
 
-%% A saved call that outlasts its caller's timeout may still end, which saves a rollback.
--define(GRACE_MS, 5000).
 %% Children that start and finish need nothing at once, and often come in numbers.
 -define(UPDATE_MS, 50).
-%% How long a handover waits for a plain call. It is less than the time of a move.
--define(DRAIN_MS, 5000).
 -define(FINAL_MS, 10000).
 -define(LOOK_MS, 100).
-%% For a deferred reply whose caller has an unknown timeout.
--define(DEFERRED_MS, 3600000).
 
 %% Each call runs these several times.
--compile({inline, [emit/2, ask/2, wake/2, join/3, is_for_a_child/1, running_until/2]}).
+-compile({inline, [emit/2, ask/2, wake/2, join/3]}).
 
 -spec new() -> control().
 new() -> #control{}.
@@ -123,15 +102,8 @@ unsaved(#control{phase = Phase, answered = Answered, active = Active}) ->
     [{Call, Result} || {Ref, Result} <- Answered, #{Ref := Call} <- [Active]]
         ++ case Phase of {_, _, Done} -> Done; _ -> [] end.
 
-%% @doc Returns whether a relayed message would overtake one that may have the same sender.
 -spec is_behind(#call{}, control()) -> boolean().
-is_behind(#call{relayed = #relayed{id = {Relay, Number}, sender = Sender}}, State) ->
-    lists:any(fun(#call{relayed = #relayed{id = {Same, Earlier}, sender = Other}})
-                    when Same =:= Relay, Earlier < Number ->
-                      Other =:= Sender orelse Other =:= unknown orelse Sender =:= unknown;
-                 (_) ->
-                      false
-              end, State#control.waiting).
+is_behind(Call, #control{waiting = Waiting}) -> quorate_tree_request:is_behind(Call, Waiting).
 
 %% @doc Unless that is true, checkpoints are the only requests that may arrive.
 -spec is_running(control()) -> boolean().
@@ -158,7 +130,7 @@ event({deferred, Ref}, Now, #control{active = Active, phase = Phase} = State) ->
     case Active of
         #{Ref := #call{is_saved = true, is_deferred = false} = Call} ->
             {Running, Done} = members(Phase),
-            Deferred = defer(Call#call{is_deferred = true}, Now),
+            Deferred = quorate_tree_request:defer(Call, Now),
             State#control{active = Active#{Ref := Deferred}, phase = group(Running - 1, Done),
                           must_retry = true};
         #{} ->
@@ -192,13 +164,9 @@ event(resume, _, #control{phase = {reading, final, []}} = State) ->
 event(resume, _, State) ->
     end_drain(running, State);
 event({abandoned, Id}, Now, #control{waiting = Waiting, active = Active} = State) ->
-    Expire = fun(#call{relayed = #relayed{id = Own}} = Call, At) when Own =:= Id ->
-                     Call#call{until = min(At, Call#call.until), is_abandoned = true};
-                (Call, _) ->
-                     Call
-             end,
-    State#control{waiting = [Expire(Call, Now) || Call <- Waiting], wake_at = Now,
-                  active = maps:map(fun(_, Call) -> Expire(Call, Now + ?GRACE_MS) end, Active)};
+    Abandon = fun(Call) -> quorate_tree_request:abandon(Id, Now, Call) end,
+    State#control{waiting = lists:map(Abandon, Waiting), wake_at = Now,
+                  active = maps:map(fun(_, Call) -> Abandon(Call) end, Active)};
 event(deadline, _, State) ->
     State;
 event({ending, Reason, Outcome}, _, #control{tree = {down, _}} = State) ->
@@ -256,19 +224,6 @@ join(_, Stamp, #control{phase = Phase, unsaved_since = Since} = State) ->
     {Running, Done} = members(Phase), % rule 2: this fails during a snapshot
     State#control{phase = group(Running + 1, Done), unsaved_since = min(Stamp, Since)}.
 
-%% Time that a function has waited must not cause a rollback.
-running_until(#call{request = {run, _}, ms = Ms}, Now) -> Now + Ms;
-running_until(#call{is_saved = true, until = Until}, _) -> Until + ?GRACE_MS;
-running_until(#call{until = Until}, _) -> Until.
-
-defer(#call{relayed = #relayed{}, is_abandoned = false} = Call, Now) ->
-    Call#call{until = Now + ?DEFERRED_MS};
-%% Nobody reports that this caller has given up, so only a young reply keeps the tree from stopping.
-defer(#call{request = {root, _}, until = Until} = Call, Now) ->
-    Call#call{until = Now + ?DEFERRED_MS, awaited = Until};
-defer(Call, _) ->
-    Call.
-
 %% From here on rule 3 covers it again, also for a crash that the wrapper has yet to hear of.
 rejoin({Ref, Result}, #control{active = Active} = State) when is_map_key(Ref, Active) ->
     Call = (map_get(Ref, Active))#call{is_deferred = false},
@@ -306,18 +261,6 @@ edited(Call, {ok, _} = Result, #control{phase = Phase} = State) ->
     State#control{phase = group(0, [{Call, Result} | Done])};
 edited(Call, Error, State) ->
     emit({reply, Call, Error}, State#control{must_retry = true}).
-
-group(0, []) -> idle;
-group(Running, []) when Running > 0 -> {open, Running};
-group(Running, Done) when Running >= 0 -> {closing, Running, Done}.
-
-members(idle) -> {0, []};
-members({open, Running}) -> {Running, []};
-members({closing, Running, Done}) -> {Running, Done}.
-
-%% The saved calls that have ended, and wait for their snapshot.
-done({_, _, Done}) -> [Call || {Call, _} <- Done];
-done(_) -> [].
 
 %% Internals: failures
 
@@ -369,12 +312,6 @@ expire(Now, #control{waiting = Waiting, active = Active, phase = Phase} = Before
     State = lists:foldl(fun too_late/2, Kept, Late ++ lists:filter(IsLate, done(Phase))),
     maps:fold(fun time_out/3, State, maps:filter(fun(_, Call) -> IsLate(Call) end, Active)).
 
-without_late(Now, {closing, Running, Done}) -> group(Running, in_time(Now, Done));
-without_late(Now, {reading, Kind, Done}) -> {reading, Kind, in_time(Now, Done)};
-without_late(_, Phase) -> Phase.
-
-in_time(Now, Done) -> [Each || {#call{until = Until}, _} = Each <- Done, Until > Now].
-
 %% A busy tree is described as it was last seen.
 too_late(#call{request = info} = Call, State) -> emit({reply, Call, info}, State);
 too_late(Call, State) -> emit({reply, Call, {error, timeout}}, State).
@@ -401,7 +338,7 @@ advance(Now, #control{update = just_done, update_at = never} = State) ->
     advance(Now, State#control{update = none});
 %% Ever new updates must not keep a snapshot waiting.
 advance(Now, #control{update = just_done} = State) ->
-    case may_read(State) of
+    case may_read(State#control.phase) of
         true -> advance(Now, update_now(Now, next_snapshot(Now, State#control{update = none})));
         false -> advance(Now, State#control{update = none})
     end;
@@ -416,14 +353,10 @@ advance(Now, #control{mode = {suspended, LookAt}} = State) ->
 advance(Now, #control{update_at = At, attempts = Attempts} = State) when At =< Now ->
     start({update, Attempts}, State#control{update = running, update_at = never});
 advance(Now, #control{update_at = At} = State) ->
-    case may_read(State) of
+    case may_read(State#control.phase) of
         true -> next_snapshot(Now, wake(At, State));
         false -> wake(At, State)
     end.
-
-may_read(#control{phase = idle}) -> true;
-may_read(#control{phase = {closing, 0, _}}) -> true;
-may_read(_) -> false.
 
 next_snapshot(_, #control{phase = idle, mode = running, waiting = []} = State) ->
     State;
@@ -446,13 +379,9 @@ next_snapshot(Now, #control{phase = Phase, waiting = Waiting, unsaved_since = Si
             State
     end.
 
-%% Deferred replies have had their time as work, while the tree still took calls.
 drain(Now, #control{mode = {draining, _}, active = Before} = State) ->
-    Limit = fun(_, #call{is_deferred = true} = Call) -> Call;
-               (_, #call{awaited = At} = Call) -> Call#call{awaited = min(At, Now + ?DRAIN_MS)}
-            end,
-    Active = maps:map(Limit, Before),
-    case [At || #call{awaited = At, is_deferred = false} <- maps:values(Active), At > Now] of
+    Active = maps:map(fun(_, Call) -> quorate_tree_request:drain(Call, Now) end, Before),
+    case [At || #call{awaited = At} <- maps:values(Active), At > Now] of
         [] -> read({final, Now + ?FINAL_MS}, State#control{active = Active});
         Times -> wake(lists:max(Times), State#control{active = Active})
     end.
@@ -555,21 +484,11 @@ reply_all(Calls, Result, State) ->
 wake(At, #control{wake_at = Before} = State) when At < Before -> State#control{wake_at = At};
 wake(_, State) -> State.
 
-wait(#call{order = Order} = Call, #control{waiting = Waiting} = State) ->
-    {Later, Earlier} = lists:splitwith(fun(Other) -> Other#call.order > Order end, Waiting),
-    State#control{waiting = Later ++ [Call | Earlier]}.
+wait(Call, #control{waiting = Waiting} = State) ->
+    State#control{waiting = quorate_tree_request:insert(Call, Waiting)}.
 
 without(Calls, #control{waiting = Waiting} = State) -> State#control{waiting = Waiting -- Calls}.
 
 %% A job only serves the requests that came before it.
 served(Kind, #control{waiting = Waiting, jobs = Job}) ->
     [Call || #call{next_job = First} = Call <- of_kind(Kind, Waiting), First =< Job].
-
-latest(Calls) -> lists:max([Until || #call{until = Until} <- Calls]).
-
-of_kind(Kind, Calls) -> [Call || Call <- Calls, kind(Call) =:= Kind].
-
-is_for_a_child(Call) -> lists:member(kind(Call), [call, run, root]).
-
-kind(#call{request = Request}) when is_atom(Request) -> Request;
-kind(#call{request = Request}) -> element(1, Request).

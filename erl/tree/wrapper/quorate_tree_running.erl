@@ -69,7 +69,7 @@ by_owner(#wrapper{tree = Tree, options = Options, work = Work} = Wrapper) ->
     IsDurable = quorate_tree_spec:is_durable(Options),
     Seen = [{Stamps, Handle} || IsDurable, {Handle, Until, Stamps} <- maps:values(Work),
                                 quorate_deadline:now_ms() < Until]
-        ++ [{Pid, Ref} || {Ref, #call{process = Pid, awaited = Until}} <- deferred(Wrapper),
+        ++ [{Pid, Ref} || {Ref, #call{process = Pid, work_until = Until}} <- deferred(Wrapper),
                           quorate_deadline:now_ms() < Until],
     Known = maps:groups_from_list(fun({Owner, _}) -> Owner end, fun({_, Each}) -> Each end, Seen),
     [{Path, Module, Handle}

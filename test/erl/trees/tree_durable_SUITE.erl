@@ -20,7 +20,8 @@ cases() ->
      a_result_in_the_mail, an_owner_exits_on_the_signal, data_is_no_work, keys_and_values,
      a_new_release, timeouts_of_init, a_stop_on_a_timer, what_keeps_it_awake, after_start,
      after_start_of_a_new_child, many_members, each_way_to_spawn, check_sees_work,
-     an_unlinked_task, after_a_failed_signal, a_task_of_init, what_init_makes_anew].
+     an_unlinked_task, after_a_failed_signal, a_task_of_init, what_init_makes_anew,
+     a_handover_awaits_a_prompt_reply].
 
 on_node(Config, Fun) ->
     ok = ct_elixir:load(Config),
@@ -290,6 +291,22 @@ data_is_no_work(Config) ->
         ok = call(a, fun(_) -> {Ids, socket:open(inet, dgram)} end),
         lose(),
         ?assertMatch({{Ids, _}, [{socket, nobody}]}, {state(a), interrupted()})
+    end).
+
+%% Rule 3
+
+%% The call arrives after the wait for work. A handover then suspends the wrapper.
+a_handover_awaits_a_prompt_reply(Config) ->
+    on_node(Config, fun() ->
+        Wrapper = create([server(a, 0)]),
+        Wait = ct_trees:barrier(),
+        Defer = fun(From) -> Wait(), self() ! fun(N) -> gen_server:reply(From, done), N + 1 end end,
+        Caller = async(fun() -> quorate:call({tree, a}, {defer, Defer}, 10000) end),
+        Server = ct_trees:reached(),
+        _ = quorate_tree_otp:send_system(Wrapper, suspend),
+        Server ! go,
+        ?assertEqual({{ok, done}, [1]}, {result(Caller), stored()}),
+        ok = sys:resume(Wrapper)
     end).
 
 %% Rule 4

@@ -1,0 +1,91 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc The kinds, the order and the deadlines of a wrapper's requests. A part of
+%% quorate_tree_control.
+-module(quorate_tree_request).
+
+-export([kind/1, of_kind/2, is_for_a_child/1, insert/2, is_behind/2]).
+-export([latest/1, running_until/2, defer/2, abandon/3, drain/2]).
+
+-include("../quorate_tree_call.hrl").
+
+-type time() :: quorate_deadline:deadline().
+
+%% A saved call that outlasts its caller's timeout may still end, which saves a rollback.
+-define(GRACE_MS, 5000).
+%% For a deferred reply whose caller has an unknown timeout.
+-define(DEFERRED_MS, 3600000).
+%% How long a handover waits for a plain call. It is less than the time of a move.
+-define(DRAIN_MS, 5000).
+%% Many deferred replies follow at once, as from `handle_continue' or a sibling. An older one has
+%% had its time as work, while the tree still took calls.
+-define(PROMPT_MS, 1000).
+
+%% Kinds and order
+
+-spec kind(#call{}) -> atom().
+kind(#call{request = Request}) when is_atom(Request) -> Request;
+kind(#call{request = Request}) -> element(1, Request).
+
+-spec of_kind(atom(), [#call{}]) -> [#call{}].
+of_kind(Kind, Calls) -> [Call || Call <- Calls, kind(Call) =:= Kind].
+
+-spec is_for_a_child(#call{}) -> boolean().
+is_for_a_child(Call) -> lists:member(kind(Call), [call, run, root]).
+
+%% @doc The list has the newest request first.
+-spec insert(#call{}, [#call{}]) -> [#call{}].
+insert(#call{order = Order} = Call, Waiting) ->
+    {Later, Earlier} = lists:splitwith(fun(Other) -> Other#call.order > Order end, Waiting),
+    Later ++ [Call | Earlier].
+
+%% @doc Returns whether a relayed message would overtake one that may have the same sender.
+-spec is_behind(#call{}, Waiting :: [#call{}]) -> boolean().
+is_behind(#call{relayed = #relayed{id = {Relay, Number}, sender = Sender}}, Waiting) ->
+    lists:any(fun(#call{relayed = #relayed{id = {Same, Earlier}, sender = Other}})
+                    when Same =:= Relay, Earlier < Number ->
+                      Other =:= Sender orelse Other =:= unknown orelse Sender =:= unknown;
+                 (_) ->
+                      false
+              end, Waiting).
+
+%% Deadlines
+
+-spec latest([#call{}]) -> time().
+latest(Calls) -> lists:max([Until || #call{until = Until} <- Calls]).
+
+%% @doc Returns the deadline after a delivery. The time that a function has waited must not cause a
+%% rollback.
+-spec running_until(#call{}, Now :: time()) -> time().
+running_until(#call{request = {run, _}, ms = Ms}, Now) -> Now + Ms;
+running_until(#call{is_saved = true, until = Until}, _) -> Until + ?GRACE_MS;
+running_until(#call{until = Until}, _) -> Until.
+
+%% @doc Notes that the callback has returned without a reply.
+-spec defer(#call{}, Now :: time()) -> #call{}.
+defer(Call, Now) -> extend(Call#call{is_deferred = true, awaited = Now + ?PROMPT_MS}, Now).
+
+%% @doc Notes that the sender of a relayed message has stopped waiting, if this is that message.
+-spec abandon(quorate_tree_relay_protocol:mail_id(), Now :: time(), #call{}) -> #call{}.
+abandon(Id, Now, #call{relayed = #relayed{id = Id}, until = Until} = Call) ->
+    Limit = case Call#call.process of
+                undefined -> Now;
+                _ -> Now + ?GRACE_MS
+            end,
+    Call#call{until = min(Limit, Until), is_abandoned = true};
+abandon(_, _, Call) ->
+    Call.
+
+%% @doc Limits the time for which a handover waits for a call.
+-spec drain(#call{}, Now :: time()) -> #call{}.
+drain(#call{awaited = At} = Call, Now) -> Call#call{awaited = min(At, Now + ?DRAIN_MS)}.
+
+%% Internals
+
+extend(#call{relayed = #relayed{}, is_abandoned = false} = Call, Now) ->
+    Call#call{until = Now + ?DEFERRED_MS};
+%% Nobody reports when this caller gives up, so its reply counts as work for only a limited time.
+extend(#call{request = {root, _}, until = Until} = Call, Now) ->
+    Call#call{until = Now + ?DEFERRED_MS, work_until = Until};
+extend(Call, _) ->
+    Call.
