@@ -10,7 +10,7 @@
 -module(quorate_tree_hook).
 
 -export([install/1, hook/3, start/3, now/0, stamp/1, own_stamp/0, deadlines/0, list/2]).
--export([is_last_caller/2, replies/1, handling/1, touch/1]).
+-export([is_last_caller/2, replies/1, handling/1, has_auto_shutdown/1, touch/1]).
 -export([children/1, verify/1, timeout_hashes/0]).
 
 -export_type([stamp/0, request/0, child/0, listing/0, exits/0]).
@@ -54,10 +54,11 @@
 -opaque listing() :: {HasIds :: boolean(), #{term() => #child{}}}.
 
 -define(KEY, '$quorate_tree_hook').
-%% The stamps have these after the time and the caller. They outlast their process.
+%% The slots of the stamps, which outlast their process. Slot 1 has the time, and 2 the caller.
 -define(IS_BUSY, 3).
 -define(KIND, 4).
 -define(PARTS, 5).
+-define(CHILD_FINISHED, 6). % the stamp of the last normal exit of a child that is not restarted
 %% In these supervisors the hook sees each change of the children.
 -define(IS_FOLLOWED(Module), (Module =:= supervisor orelse Module =:= 'Elixir.DynamicSupervisor')).
 
@@ -70,7 +71,7 @@ install(Pid) -> quorate_tree_otp:install(Pid, fun ?MODULE:hook/3).
           atomics:atomics_ref().
 start(Wrapper, OnStart, State) ->
     ok = quorate_test_trees:inherit(),
-    Stamps = atomics:new(5, []),
+    Stamps = atomics:new(6, []),
     ok = atomics:put(Stamps, 1, now()),
     Hook = #hook{wrapper = Wrapper, stamps = Stamps, on_start = OnStart,
                  supervisor = quorate_tree_otp:own_supervisor(State)},
@@ -99,6 +100,11 @@ handling(Stamps) ->
         [1, Kind, Parts] when Kind >= 0 -> {Kind, Parts};
         _ -> none
     end.
+
+%% @doc Returns whether a supervisor has exited while it handled the normal end of a child.
+-spec has_auto_shutdown(atomics:atomics_ref()) -> boolean().
+has_auto_shutdown(Stamps) ->
+    handling(Stamps) =/= none andalso atomics:get(Stamps, ?CHILD_FINISHED) =:= stamp(Stamps).
 
 -spec replies(pid()) -> quorate_tree_replies:replies().
 replies(Pid) ->
@@ -181,7 +187,7 @@ handle({started, Pid, State}, Handling, #hook{supervisor = Module} = Hook) when 
     ok = quorate_tree_after_start:note_start(false),
     changed(started(Handling, Pid, State, Hook));
 handle({done, State}, {exit, Pid, Reason}, Hook) ->
-    _ = is_crash(Reason) andalso is_child(Pid, Hook) andalso tell({crash(), Pid}, Hook),
+    _ = is_crash(Reason) andalso child(Pid, Hook) =/= false andalso tell({crash(), Pid}, Hook),
     changed(exited(Pid, Reason, State, note_stop(Pid, Reason, State, Hook)));
 handle({done, State}, {restart_again, Pid}, Hook) ->
     changed(follow(Pid, State, Hook));
@@ -220,9 +226,22 @@ received(_, #hook{supervisor = none}) ->
 received({start_child, Request}, _) ->
     ok = quorate_tree_after_start:note_start(true),
     {start_child, {erlang:system_time(microsecond), Request}};
-received(Message, _) ->
+received(Message, Hook) ->
     ok = quorate_tree_after_start:note_start(false),
+    ok = note_finished(Message, Hook),
     Message.
+
+%% A child that exits with `shutdown' may be a supervisor that has given up.
+note_finished({exit, Pid, Reason}, #hook{supervisor = supervisor, stamps = Stamps} = Hook)
+  when Reason =/= shutdown ->
+    case {is_crash(Reason), child(Pid, Hook)} of
+        {false, Child} when Child#child.is_temporary; Child#child.is_transient ->
+            atomics:put(Stamps, ?CHILD_FINISHED, stamp(Stamps));
+        _ ->
+            ok
+    end;
+note_finished(_, _) ->
+    ok.
 
 note_message({_, Message}, _, Stamps) ->
     {Kind, Parts} = quorate_tree_init_timers:fingerprint(Message),
@@ -260,8 +279,8 @@ crash() ->
 
 is_crash(Reason) -> quorate_spec:restarts(transient, Reason).
 
-is_child(Pid, #hook{children = Children}) ->
-    is_map_key(Pid, Children) orelse lists:keymember(Pid, #child.pid, maps:values(Children)).
+child(Pid, #hook{children = Children}) when is_map_key(Pid, Children) -> map_get(Pid, Children);
+child(Pid, #hook{children = Children}) -> lists:keyfind(Pid, #child.pid, maps:values(Children)).
 
 tell(Notice, #hook{wrapper = Wrapper}) ->
     Wrapper ! {?TAG, Notice},

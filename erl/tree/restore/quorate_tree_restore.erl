@@ -206,7 +206,7 @@ put_back(Tree, Which) ->
                                 #{repeats_enter := true} -> repeats_enter;
                                 #{} -> quorate_tree_waits_stored:open(Each, Handles, Early, Tree)
                             end,
-                  announce(Path, job(Proc, taken(Path, Proc, Tree), Handles, Pending),
+                  announce(Each, job(Proc, taken(Path, Proc, Tree), Handles, Pending),
                            Tree#tree.wrapper)
           end,
     Send = fun(Procs) ->
@@ -222,12 +222,16 @@ put_back(Tree, Which) ->
     Exited ++ await(Last, Until).
 
 %% From then on an exit of the root is its own decision.
-announce(Path, Job, Wrapper) ->
+announce({Path, Proc}, Job, Wrapper) ->
+    Notices = case Path of
+                  [] -> [{root_restored, quorate_tree_walk:without_states(Proc)}];
+                  _ -> []
+              end,
     fun(State) ->
             ok = quorate_tree_trace:mark({restored, Path}), % what follows isn't the user's work
             Result = Job(State),
             ok = quorate_tree_after_start:release(),
-            _ = Path =:= [] andalso (Wrapper ! {?TAG, root_restored}),
+            _ = [Wrapper ! {?TAG, Notice} || Notice <- Notices],
             Result
     end.
 

@@ -10,9 +10,8 @@
 -behaviour(gen_server).
 
 -export([during/1, follow/1, release/0, is_following/0, take/0, tell/1, crashes/1]).
--export([observe/1, catch_up/0, monitors/1]).
+-export([observe/1, catch_up/0, monitors/1, work_for/1, has_shut_down/1]).
 -export([start_link/0, init/1, handle_call/3, handle_cast/2, handle_info/2, terminate/2]).
--export([work_for/1]).
 
 -export_type([generation/0]).
 
@@ -89,8 +88,7 @@ take() ->
     receive
         {Alias, Answer} -> Answer
     after ?USUAL_MS ->
-        Delivered = erlang:trace_delivered(self()),
-        receive {trace_delivered, _, Delivered} -> ok end,
+        ok = await_delivery(self()),
         ok = catch_up(),
         _ = unalias(Alias),
         receive {Alias, Late} -> Late
@@ -119,6 +117,12 @@ crashes(Wrapper) -> ask({crashes, Wrapper}, #{}).
 -spec monitors(pid()) -> [term()].
 monitors(Pid) -> ask({monitors, Pid}, []).
 
+%% @doc Returns whether a process has recently exited with `shutdown', other than by an exit signal.
+-spec has_shut_down(pid()) -> boolean().
+has_shut_down(Pid) ->
+    ok = await_delivery(Pid),
+    ask({has_shut_down, Pid}, false).
+
 -spec start_link() -> gen_server:start_ret().
 start_link() ->
     gen_server:start_link({local, ?MODULE}, ?MODULE, [],
@@ -145,6 +149,8 @@ handle_call({observe, Patterns}, {Pid, _}, #state{trace = Trace, observers = Obs
 handle_call({monitors, Pid}, _, State) ->
     #events{waits = Waits} = events(Pid, State),
     {reply, [To || #wait{how = monitor, to = To} <- maps:values(Waits)], State};
+handle_call({has_shut_down, Pid}, _, State) ->
+    {reply, (events(Pid, State))#events.shut_down =/= none, State};
 handle_call(catch_up, _, State) ->
     {reply, ok, State};
 handle_call({take, IsFollowed}, {Pid, _}, #state{trace = Trace, patterns = Patterns} = State) ->
@@ -207,6 +213,10 @@ terminate(_, #state{trace = Trace, patterns = Patterns}) ->
     quorate_tree_trace:delete(Trace).
 
 %% Internals: in callers
+
+await_delivery(Pid) ->
+    Ref = erlang:trace_delivered(Pid),
+    receive {trace_delivered, _, Ref} -> ok end.
 
 start_and_ask(Request) ->
     case ask(Request, none) of
@@ -307,5 +317,7 @@ give(Pid, Ref, #wait{how = send_after, to = To} = Wait, State) when is_pid(To), 
 give(_, _, _, State) ->
     State.
 
+sweep(_, #events{shut_down = At}) when is_integer(At) ->
+    quorate_tree_events:due(At, ?SWEEP_MS) > quorate_deadline:now_ms();
 sweep(Pid, Events) ->
     is_process_alive(Pid) andalso {true, quorate_tree_events:prune(Pid, Events)}.

@@ -39,44 +39,7 @@ delete(_) -> ok.
 
 %% @doc Events have no arguments but those that these patterns add, since a state may be large.
 -spec patterns() -> [pattern()].
-patterns() ->
-    [{'_', [], Call}] = arguments(),
-    First = [{['$1'], [], [{message, '$1'}]}, {['$1', '_'], [], [{message, '$1'}]}],
-    %% Each call of a server ends with a `demonitor'.
-    IsCall = {'=:=', {caller}, {const, quorate_tree_otp:call_function()}},
-    Unless = [{Head, [], [{message, {map_get, IsCall, #{true => false, false => '$1'}}}]}
-              || {Head, _, _} <- First],
-    _ = code:ensure_loaded(rand),
-    Seeded = {'_', [], [{message, seeded}]},
-    WithAlias = {'_', [], [{message, false}, list_to_tuple(['andalso', {'not', IsCall} | Call])]},
-    Started = [{'_', [], [{message, started}]}],
-    Probe = {['_', ?MODULE, '$1'], [], [{message, {{probe, '$1'}}}]},
-    [{{Module, Name, Arity}, case {Module, Name, Arity} of
-                                 {erlang, send_after, 3} -> [Probe | arguments()];
-                                 _ -> arguments()
-                             end}
-     || {Module, Name} <- ?CALLS, code:ensure_loaded(Module) =:= {module, Module},
-        Arity <- lists:seq(1, 4), erlang:function_exported(Module, Name, Arity)]
-        ++ [{{?TASK_SUPERVISOR, Name, Arity}, [{'_', [], [{message, false}, {return_trace}]}]}
-            || Name <- ?TASKS, code:ensure_loaded(?TASK_SUPERVISOR) =:= {module, ?TASK_SUPERVISOR},
-               Arity <- lists:seq(2, 5), erlang:function_exported(?TASK_SUPERVISOR, Name, Arity)]
-        ++ [{{'Elixir.Registry', dispatch, Arity},
-             [{['$1' | lists:duplicate(Arity - 1, '_')], [], [{message, '$1'}]}]}
-            || code:ensure_loaded('Elixir.Registry') =:= {module, 'Elixir.Registry'},
-               Arity <- [3, 4]]
-        ++ spawns()
-        ++ [{{erlang, monitor, 2}, [{[Type, '_'], [], Call} || Type <- [process, port]]},
-            {{erlang, monitor, 3}, [{[process, '_', Options], [], Call}
-                                    || Options <- [[], [{tag, '_'}]]] ++ [WithAlias]},
-            {{erlang, demonitor, 1}, First}, {{erlang, demonitor, 2}, Unless},
-            {{erlang, cancel_timer, 1}, First}, {{erlang, cancel_timer, 2}, First},
-            {{timer, cancel, 1}, First}, {{?MODULE, mark, 1}, First},
-            {{?MODULE, mark, 2}, [{['$1', true], [], [{enable_trace, send}, {message, '$1'}]},
-                                  {['$1', false], [], [{disable_trace, send}, {message, '$1'}]}]},
-            {{rand, seed, 1}, [{['$1'], [{is_atom, '$1'}], [{message, unseeded}]}, Seeded]},
-            {{rand, seed, 2}, [Seeded]},
-            {{proc_lib, init_ack, 1}, Started}, {{proc_lib, init_ack, 2}, Started},
-            quorate_tree_otp:loop_pattern()].
+patterns() -> waits() ++ cancellations() ++ work() ++ marks() ++ others().
 
 %% @doc Returns the match specification that reports arguments, caller and result.
 -spec arguments() -> [tuple()].
@@ -143,6 +106,56 @@ mark(_, _) -> ok.
 
 %% Internals
 
+existing(Module, Names, Arities) ->
+    [{Module, Name, Arity} || code:ensure_loaded(Module) =:= {module, Module}, Name <- Names,
+                              Arity <- Arities, erlang:function_exported(Module, Name, Arity)].
+
+first_argument() -> [{['$1'], [], [{message, '$1'}]}, {['$1', '_'], [], [{message, '$1'}]}].
+
+%% Each call of a server sets and removes a monitor, which must cause no events.
+is_call() -> {'=:=', {caller}, {const, quorate_tree_otp:call_function()}}.
+
+waits() ->
+    [{'_', [], Report}] = arguments(),
+    Probe = {['_', ?MODULE, '$1'], [], [{message, {{probe, '$1'}}}]},
+    UnlessCall = list_to_tuple(['andalso', {'not', is_call()} | Report]),
+    Plain = [{[process, '_', Options], [], Report} || Options <- [[], [{tag, '_'}]]],
+    [{{erlang, send_after, 3}, [Probe | arguments()]},
+     {{erlang, monitor, 2}, [{[Type, '_'], [], Report} || Type <- [process, port]]},
+     {{erlang, monitor, 3}, Plain ++ [{'_', [], [{message, false}, UnlessCall]}]}
+     | [{Function, arguments()} || {Module, Name} <- ?CALLS,
+                                   Function <- existing(Module, [Name], [1, 2, 3, 4]),
+                                   Function =/= {erlang, send_after, 3}]].
+
+cancellations() ->
+    First = first_argument(),
+    UnlessCall = [{Head, [], [{message, {map_get, is_call(), #{true => false, false => '$1'}}}]}
+                  || {Head, _, _} <- First],
+    [{{erlang, demonitor, 1}, First}, {{erlang, demonitor, 2}, UnlessCall},
+     {{erlang, cancel_timer, 1}, First}, {{erlang, cancel_timer, 2}, First},
+     {{timer, cancel, 1}, First}].
+
+marks() ->
+    [{{?MODULE, mark, 1}, first_argument()},
+     {{?MODULE, mark, 2}, [{['$1', true], [], [{enable_trace, send}, {message, '$1'}]},
+                           {['$1', false], [], [{disable_trace, send}, {message, '$1'}]}]}].
+
+others() ->
+    _ = code:ensure_loaded(rand),
+    Seeded = {'_', [], [{message, seeded}]},
+    Started = [{'_', [], [{message, started}]}],
+    [{{rand, seed, 1}, [{['$1'], [{is_atom, '$1'}], [{message, unseeded}]}, Seeded]},
+     {{rand, seed, 2}, [Seeded]},
+     {{proc_lib, init_ack, 1}, Started}, {{proc_lib, init_ack, 2}, Started},
+     {?EXIT_FUNCTION, [{[exit, shutdown, '_'], [], [{message, shutdown}]}]},
+     quorate_tree_otp:loop_pattern()
+     | [{Function, [{['$1' | lists:duplicate(Arity - 1, '_')], [], [{message, '$1'}]}]}
+        || {_, _, Arity} = Function <- existing('Elixir.Registry', [dispatch], [3, 4])]].
+
+work() ->
+    [{Function, [{'_', [], [{message, false}, {return_trace}]}]}
+     || Function <- existing(?TASK_SUPERVISOR, ?TASKS, [2, 3, 4, 5])] ++ spawns().
+
 %% These may return a monitor. `erlang:spawn_opt/4' is left to the meta trace of
 %% quorate_process_index, because in OTP 25 clearing one of its patterns silences the other.
 spawns() ->
@@ -176,7 +189,8 @@ put_pattern(Function, Match, {_, none}) -> erlang:trace_pattern(Function, Match,
 put_pattern(Function, Match, {_, Session}) ->
     session(function, [Session, Function, Match, scope(Function)]).
 
-%% `rand' seeds itself by a local call.
+%% These are called from within their modules.
+scope(?EXIT_FUNCTION) -> [local];
 scope({rand, _, _}) -> [local];
 scope(_) -> [].
 

@@ -5,7 +5,7 @@
 -module(quorate_tree_walk).
 
 -export([new/4, update/3, list/1, procs/1, pids/1, map/2, with_options/2,
-         free_key/1, aliases/2, names/2, work/1, has_exited_on_signal/3]).
+         free_key/1, aliases/2, names/2, without_states/1, work/1, has_exited_on_signal/3]).
 
 -export_type([mode/0]).
 
@@ -87,6 +87,11 @@ names([_ | _] = Path, #proc{has_id = true, name = Name}) ->
     [Path | aliases([lists:last(Path)], Name)];
 names(Path, #proc{name = Name}) ->
     [Path | aliases([], Name)].
+
+%% @doc Returns a record that is cheap to send or keep. It has no children either.
+-spec without_states(#proc{}) -> #proc{}.
+without_states(#proc{pid = Pid, kind = Kind, module = Module, rule = Rule, first = First}) ->
+    #proc{pid = Pid, kind = Kind, module = Module, rule = Rule, first = First}.
 
 %% @doc Lists the running tasks and spawned processes that a server has started after its `init'.
 -spec work(#proc{}) -> [quorate_tree_work_table:row()].
@@ -344,7 +349,7 @@ remove(Path, Key, Exit, {#proc{children = Children, others = Others} = Parent, W
     has_exited_on_signal(Path ++ [Key], Child, Walk#walk.tree) andalso throw(roll_back),
     IsStopping = Exit =/= error andalso quorate_leaving:is_announced(),
     HasFailed = case Exit of
-                    {ok, {How, _}} -> How =:= crashed orelse Kind =:= supervisor orelse IsStopping;
+                    {ok, {How, _}} -> IsStopping orelse has_failed(How, Child, Walk#walk.tree);
                     error -> is_pid(Token) % nobody has seen its reason
                 end,
     Proc = Parent#proc{children = Rest},
@@ -364,6 +369,13 @@ remove(Path, Key, Exit, {#proc{children = Children, others = Others} = Parent, W
         {false, _} ->
             {Proc, Walk}
     end.
+
+has_failed(crashed, _, _) ->
+    true;
+has_failed(shutdown, #proc{first = #{}} = Child, #tree{options = #{durable := true}}) ->
+    not quorate_tree_shutdown:is_deliberate(Child);
+has_failed(shutdown, #proc{kind = Kind}, _) ->
+    Kind =:= supervisor.
 
 set_aside(Path, Why, Entry, #walk{tree = Tree} = Walk) ->
     Walk#walk{tree = quorate_tree_value:set_aside(Path, Why, Entry, Tree)}.

@@ -48,7 +48,7 @@ open(Stored, _) ->
           {#{gen_server:from() => {ok | error, term()} | {stopped, term(), true}},
            quorate_tree_value:value()}.
 replies(_, #wrapper{tree = undefined, saved = Value}) ->
-    {#{}, Value}; % the root has finished during its start
+    {#{}, Value}; % the root had finished before this start
 replies(Reason, #wrapper{control = Control, has_root_exited = HasRootExited} = Wrapper) ->
     Active = quorate_tree_control:active(Control),
     Deletes = HasRootExited andalso deletes(Reason, Wrapper),

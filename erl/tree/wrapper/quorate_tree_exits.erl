@@ -1,9 +1,10 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc What carried messages mean for the end of a tree. A part of quorate_tree_wrapper.
+%% @doc What the exit of the root means for the saved state. A part of quorate_tree_wrapper.
 -module(quorate_tree_exits).
 
--export([must_stay/1, reason/3, during_start/3, store_crashes/2, store_exit/4, drop_saved/2]).
+-export([must_stay/1, reason/3, signal/2, during_start/3]).
+-export([store_crashes/2, store_exit/4, drop_saved/2]).
 
 -include("../quorate_tree.hrl").
 
@@ -14,44 +15,64 @@
 %% message of the root can reach the limit under one wrapper.
 %% In a durable tree it also stays if any process has exited on a signal of interrupted work.
 -spec must_stay(#tree{} | undefined) -> boolean().
+must_stay(undefined) ->
+    false;
 must_stay(Tree) ->
-    Counts = quorate_tree_collector:crashes(self()),
-    [] =/= [[] || {{[], Hash}, Count} <- maps:to_list(Counts), is_integer(Hash),
-                  Count >= quorate_tree_crashes:limit()]
-        ++ [Path || Tree =/= undefined, {Path, Proc} <- quorate_tree_walk:list(Tree),
-                    quorate_tree_walk:has_exited_on_signal(Path, Proc, Tree)].
+    IsAtLimit = fun({{Path, Hash}, Count}) ->
+                        Path =:= [] andalso is_integer(Hash)
+                            andalso Count >= quorate_tree_crashes:limit()
+                end,
+    OnSignal = fun({Path, Proc}) -> quorate_tree_walk:has_exited_on_signal(Path, Proc, Tree) end,
+    lists:any(IsAtLimit, maps:to_list(quorate_tree_collector:crashes(self())))
+        orelse lists:any(OnSignal, quorate_tree_walk:list(Tree)).
 
 %% @doc Returns the reason with which the wrapper follows its root. In a durable tree no crash may
-%% look like a normal exit. A supervisor that gives up exits with `shutdown', and so does a server
-%% that is linked to it.
+%% look like a normal exit.
 -spec reason(term(), #tree{} | undefined, quorate_tree_spec:options()) -> term().
-reason(shutdown, #tree{} = Tree, #{durable := true}) ->
-    case lists:any(fun is_supervisor/1, quorate_tree_walk:procs(Tree)) of
-        true -> reached_max_restart_intensity;
-        false -> shutdown
+reason(shutdown, #tree{root = Root}, #{durable := true} = Options) ->
+    case {quorate_tree_shutdown:is_deliberate(Root), Root#proc.kind} of
+        {true, _} -> shutdown;
+        {false, supervisor} -> reached_max_restart_intensity;
+        {false, _} -> signal(shutdown, Options)
     end;
-reason({shutdown, interrupted}, _, #{durable := true}) ->
-    interrupted;
+reason({shutdown, Why}, _, #{durable := true})
+  when Why =:= interrupted; element(1, Why) =:= failed_to_start_child ->
+    Why;
 reason(Reason, _, _) ->
     Reason.
 
-is_supervisor(#proc{kind = Kind, module = Module}) ->
-    Kind =:= supervisor orelse quorate_spec:is_other_supervisor(Module).
+%% @doc As {@link reason/3}, for an exit signal from a linked process. While the node stops,
+%% `shutdown' deletes nothing, and lets even a temporary root continue on the next node.
+-spec signal(term(), quorate_tree_spec:options()) -> term().
+signal(shutdown, #{durable := true}) ->
+    case quorate_leaving:is_announced() of
+        true -> shutdown;
+        false -> {exit_signal, shutdown}
+    end;
+signal(Reason, _) ->
+    Reason.
 
 %% @doc Tells a root that has finished its work, such as on an overdue timer, from one that has
 %% finished because it lacked its state.
 -spec during_start(Reason :: term(), HasState :: boolean(), quorate_tree_host:host()) ->
-          {finished | error, term()}.
+          {finished, Root :: #proc{}} | {error, term()}.
 during_start(Reason, HasState, Host) ->
-    IsRestored = receive {?TAG, root_restored} -> true after 0 -> false end,
-    case HasState andalso not quorate_spec:restarts(unless_stopped, Reason) of
-        true when IsRestored ->
-            {finished, Reason};
-        true ->
-            ok = quorate_tree_host:tell(quorate_tree_report:early_exit(), Host),
-            {error, {exited_before_restore, Reason}};
-        false ->
-            {error, Reason}
+    IsNormal = not quorate_spec:restarts(unless_stopped, Reason),
+    receive
+        {?TAG, {root_restored, Root}} when HasState ->
+            IsShutdown = Reason =:= shutdown andalso quorate_tree_shutdown:is_deliberate(Root),
+            case IsNormal orelse IsShutdown of
+                true -> {finished, Root};
+                false -> {error, Reason}
+            end
+    after 0 ->
+        case HasState andalso IsNormal of
+            true ->
+                ok = quorate_tree_host:tell(quorate_tree_report:early_exit(), Host),
+                {error, {exited_before_restore, Reason}};
+            false ->
+                {error, Reason}
+        end
     end.
 
 %% @doc If the write fails, the message only gets further attempts.

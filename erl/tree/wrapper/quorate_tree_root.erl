@@ -65,7 +65,7 @@ restart(#wrapper{tree = Old, saved = Saved} = Before) ->
     case start_tree({ok, Saved}, Wrapper) of
         {ok, #wrapper{tree = #tree{root = Root} = Tree} = Next} ->
             Next#wrapper{tree = Tree#tree{root = with_restarts(Old#tree.root, Root)}};
-        {finished, Reason, _} -> exited(Reason, Wrapper);
+        {finished, Reason, Ended} -> exited(Reason, Ended);
         {error, Reason} -> leave({quorate_tree, Reason}, Wrapper);
         ignore -> leave({quorate_tree, ignore}, Wrapper)
     end.
@@ -97,7 +97,7 @@ stop(Reason, #wrapper{freeze = Held} = Before) ->
 -spec exited(term(), #wrapper{}) -> no_return().
 exited(Given, #wrapper{host = Host, tree = Tree, options = Options} = Wrapper) ->
     Reason = quorate_tree_exits:reason(Given, Tree, Options),
-    case quorate_tree_exits:must_stay(Wrapper#wrapper.tree) of
+    case quorate_tree_exits:must_stay(Tree) of
         true ->
             leave({quorate_tree, {exited_on_restored_down, Reason}}, Wrapper);
         false ->
@@ -213,8 +213,11 @@ not_restored(Root, Reason, #wrapper{saved = {_, _, #{root := Entry}}, host = Hos
         false ->
             Own = receive {'EXIT', Root, Why} -> Why end,
             case quorate_tree_exits:during_start(Own, Entry =/= none, Host) of
-                {finished, _} -> {finished, Own, Wrapper};
-                Error -> Error
+                {finished, Proc} ->
+                    Tree = #tree{root = Proc, wrapper = self(), options = Wrapper#wrapper.options},
+                    {finished, Own, Wrapper#wrapper{tree = Tree}};
+                Error ->
+                    Error
             end
     end.
 

@@ -158,11 +158,11 @@ handle({?TAG, Notice}, Wrapper) ->
     notice(Notice, Wrapper);
 handle({'EXIT', Parent, Reason}, #wrapper{parent = Parent} = Wrapper) ->
     quorate_tree_root:stop(Reason, Wrapper);
-handle({'EXIT', Pid, Reason}, Wrapper) ->
+handle({'EXIT', Pid, Reason}, #wrapper{options = Options} = Wrapper) ->
     case quorate_tree_root:pid(Wrapper) of
         Pid -> quorate_tree_root:exited(Reason, Wrapper);
         _ when Reason =:= normal -> Wrapper;
-        Root -> true = exit(Root, Reason), Wrapper
+        Root -> true = exit(Root, quorate_tree_exits:signal(Reason, Options)), Wrapper
     end;
 handle(?SYSTEM_MESSAGE(From, suspend), Wrapper) ->
     step({suspend, From}, Wrapper);
@@ -247,7 +247,7 @@ notice({is_going_to_sleep, Sleeps}, #wrapper{options = Options} = Wrapper) ->
     Wrapper#wrapper{options = Options#{is_going_to_sleep => Sleeps}};
 notice({restart, Restart}, #wrapper{ending = Terms} = Wrapper) ->
     Wrapper#wrapper{ending = maps:merge(maps:with([deployment], Terms), Restart)};
-notice(root_restored, Wrapper) ->
+notice({root_restored, _}, Wrapper) ->
     Wrapper;
 notice({hook_failed, Why}, Wrapper) ->
     quorate_tree_root:fail({unsupported_supervisor, Why}, Wrapper).

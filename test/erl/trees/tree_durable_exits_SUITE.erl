@@ -17,7 +17,9 @@
 cases() ->
     [a_supervisor_gives_up, a_linked_supervisor_gives_up, the_restart_limit_is_exceeded,
      a_temporary_root_waits_for_a_call, a_normal_exit_still_deletes, a_root_exits_on_lost_work,
-     the_option_stays, work_needs_the_option].
+     the_option_stays, work_needs_the_option, a_linked_service_shuts_down,
+     a_child_gets_a_shutdown_signal, a_supervisor_fails_to_start, a_deliberate_shutdown_deletes,
+     a_stop_on_an_overdue_timer].
 
 a_supervisor_gives_up(Config) -> on_node(Config, fun() ->
     Start = ct_plant:tree([server(a, 0)], #{intensity => 0}),
@@ -67,6 +69,73 @@ a_normal_exit_still_deletes(Config) -> on_node(Config, fun() ->
      end || Restart <- [transient, temporary], Reason <- [normal, shutdown, {shutdown, over}]]
 end).
 
+%% As a `Registry' does when its supervisor restarts it.
+a_linked_service_shuts_down(Config) -> on_node(Config, fun() ->
+    Self = self(),
+    Busy = {do, busy, [{apply, erlang, apply, [ct_trees:barrier(), []]}]},
+    Signals = [{false, fun(_) -> exit(whereis(a), shutdown) end},
+               {false, fun(_) -> a ! Busy, exit(ct_trees:reached(), shutdown) end},
+               {true, fun(_) -> exit(whereis(a), shutdown) end},
+               {true, fun(Wrapper) -> exit(Wrapper, shutdown) end}],
+    [begin
+         Spec = ct_waiter:child(a, [{apply, erlang, process_flag, [trap_exit, Traps]}],
+                                #{{'EXIT', Self, shutdown} => [{exit, shutdown}]}),
+         create(Spec#{restart => Restart}, ?DURABLE),
+         {ok, ok} = saved([], [{keep, x, {value, N}}]),
+         await_exit(Signal),
+         ?assertEqual({ok, N}, saved([], {get, x}))
+     end || Restart <- [transient, temporary], {N, {Traps, Signal}} <- lists:enumerate(Signals)]
+end).
+
+a_child_gets_a_shutdown_signal(Config) -> on_node(Config, fun() ->
+    create([ct_plant:dynamic(rooms, transient)], ?DURABLE),
+    [{ok, {ok, _}} = saved(rooms, {start_child, [Name, 0]}) || Name <- [a, b]],
+    {ok, ok} = saved(a, {stop, shutdown}),
+    exit(whereis(b), shutdown),
+    ?awaitMatch([#{name := b, reason := crashed}], ct_trees:info(set_aside))
+end).
+
+a_supervisor_fails_to_start(Config) -> on_node(Config, fun() ->
+    create(server(root, 0), ?DURABLE),
+    {ok, 1} = saved([], add),
+    {M, F, Args} = ct_plant:tree([#{id => a, start => {erlang, exit, [refused]}}]),
+    Start = fun(_) -> {error, Reason} = apply(M, F, Args), exit(Reason) end,
+    await_exit(fun(Wrapper) -> gen_server:cast(Wrapper, Start) end),
+    ?assertEqual(1, state([]))
+end).
+
+a_deliberate_shutdown_deletes(Config) -> on_node(Config, fun() ->
+    {M, F, Args} = ct_plant:tree([]),
+    create(server(root, fun() -> {ok, _} = apply(M, F, Args), 0 end), ?DURABLE),
+    ?assertEqual({ok, ok}, saved([], {stop, shutdown})),
+    await_status(tree, not_found),
+    Start = ct_plant:tree([(server(a, 0))#{restart => temporary, significant => true},
+                           server(b, 0)], #{auto_shutdown => any_significant, intensity => 0}),
+    create(#{start => Start, restart => transient}, ?DURABLE),
+    {ok, 1} = saved(a, add),
+    crash(pid(a)),
+    await_exit(fun(_) -> gen_server:stop(pid(b)) end), % the supervisor gives up
+    ?assertEqual({1, {ok, ok}}, {state(a), saved(a, {stop, normal})}),
+    await_status(tree, not_found)
+end).
+
+%% The root exits while its tree is still starting.
+a_stop_on_an_overdue_timer(Config) -> ct_waits:on_node(Config, fun() ->
+    [begin
+         Spec = ct_waiter:child(a, [], #{close => [{exit, Reason}]}),
+         create(Spec#{restart => Restart}, ?DURABLE),
+         {ok, ok} = saved([], [{timer, 1200, close}]),
+         _ = quorate:sleep(tree),
+         ct_waits:seen(a, close),
+         case Restart of
+             transient -> await_status(tree, not_found);
+             permanent -> ?awaitMatch({ok, []}, saved([], get))
+         end,
+         ?assertEqual({Restart, Reason, []}, {Restart, Reason, ct_waits:flush()})
+     end || {Restart, Reason} <- [{transient, shutdown}, {permanent, shutdown},
+                                  {permanent, normal}]]
+end).
+
 a_root_exits_on_lost_work(Config) -> on_node(Config, fun() ->
     Work = {apply, erlang, spawn_monitor, [timer, sleep, [60000]]},
     [begin
@@ -110,9 +179,11 @@ work_needs_the_option(Config) -> on_node(Config, fun() ->
     ?assertEqual(done, state([]))
 end).
 
+crash(Pid) -> await_exit(fun(_) -> kill(Pid) end).
+
 %% Returns once the whole tree has exited.
-crash(Pid) ->
+await_exit(Cause) ->
     {ok, #{pid := Wrapper}} = quorate:await_sandbox(tree, #{timeout => 30000}),
     Ref = monitor(process, Wrapper),
-    kill(Pid),
+    Cause(Wrapper),
     receive {'DOWN', Ref, _, _, _} -> ok end.
