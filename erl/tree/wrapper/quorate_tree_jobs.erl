@@ -64,7 +64,8 @@ finished({part, Part}, #wrapper{job = {{save, _, _, ForCheckpoint}, _, _}} = Bef
             {{job, again}, Before#wrapper{job = none, quick = none}}
     end;
 finished({Outcome, Tree}, #wrapper{job = {Job, _, _}} = Before) ->
-    Wrapper = report(Before#wrapper{job = none, tree = Tree, index = none, quick = none}),
+    Noted = quorate_tree_running:note_exits(Tree, Before),
+    Wrapper = report(Noted#wrapper{job = none, tree = Tree, index = none, quick = none}),
     case {Job, Outcome} of
         {{save, _, Since, ForCheckpoint}, ok} ->
             Problems = quorate_tree_report:problems(quorate_tree_save:changed_since(Since, Tree)),

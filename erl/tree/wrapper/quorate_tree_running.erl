@@ -4,7 +4,7 @@
 %% without asking any process of the tree.
 -module(quorate_tree_running).
 
--export([list/1, awake/1, watch/3, ended/2, add_to/2]).
+-export([list/1, awake/1, watch/3, ended/2, note_exits/2, add_to/2]).
 
 -include("../quorate_tree.hrl").
 -include("quorate_tree_wrapper.hrl").
@@ -37,13 +37,24 @@ ended(Ref, #wrapper{work = Work} = Wrapper) ->
     ok = quorate_tree_hook:touch(Stamps),
     quorate_tree_changes:note(Wrapper#wrapper{work = Rest}).
 
+%% @doc Before the wrapper takes new records: remembers the servers whose work has outlived them.
+-spec note_exits(#tree{}, #wrapper{}) -> #wrapper{}.
+note_exits(New, #wrapper{options = #{durable := true}, tree = Old} = Wrapper) ->
+    Present = maps:from_keys(quorate_tree_walk:pids(New), true),
+    Owners = [{Path, quorate_tree_walk:without_states(Proc)}
+              || {Path, Proc} <- Wrapper#wrapper.exited_owners ++ quorate_tree_walk:list(Old),
+                 not is_map_key(Proc#proc.pid, Present), quorate_tree_walk:work(Proc) =/= []],
+    Wrapper#wrapper{exited_owners = Owners};
+note_exits(_, Wrapper) ->
+    Wrapper#wrapper{exited_owners = []}.
+
 %% @doc Adds the work that no server knows to a snapshot.
 -spec add_to(quorate_tree_value:value(), #wrapper{}) -> quorate_tree_value:value().
 add_to({?TAG, Format, #{work := Tasks} = Map}, #wrapper{tree = Tree} = Wrapper) ->
-    OfRuns = [(quorate_tree_work:describe(Pid, Function))#{path => [], module => Module,
-                                                           count => 1, told => nobody}
-              || {Module, Pid, Function} <- of_runs(Tree)],
-    {?TAG, Format, Map#{work := replies(deferred(Wrapper), Tree) ++ OfRuns ++ Tasks}};
+    Orphans = [(quorate_tree_work:describe(Pid, Function))#{path => Path, module => Module,
+                                                            count => 1, told => nobody}
+               || {Path, Module, {Pid, _, Function}} <- orphans(Wrapper)],
+    {?TAG, Format, Map#{work := replies(deferred(Wrapper), Tree) ++ Orphans ++ Tasks}};
 add_to(Value, _) ->
     Value.
 
@@ -58,10 +69,14 @@ replies(Calls, Tree) ->
      || {Path, #proc{pid = Pid, module = Module}} <- quorate_tree_walk:list(Tree),
         #{Pid := Own} <- [ByPid]].
 
+orphans(#wrapper{tree = Tree, exited_owners = Owners}) ->
+    of_runs(Tree) ++ [{Path, Module, Row} || {Path, #proc{module = Module} = Proc} <- Owners,
+                                             Row <- quorate_tree_walk:work(Proc)].
+
 %% The wrapper also owns what the start function has spawned.
 of_runs(#tree{root = #proc{module = Module, first = #{hooked := Since}}}) ->
-    [{Module, Pid, Function} || {Pid, Began, Function} <- quorate_tree_work_table:running(self()),
-                                Function =/= run, Began > Since];
+    [{[], Module, Row} || {_, Began, Function} = Row <- quorate_tree_work_table:running(self()),
+                          Function =/= run, Began > Since];
 of_runs(_) ->
     [].
 
@@ -75,7 +90,7 @@ by_owner(#wrapper{tree = Tree, options = Options, work = Work} = Wrapper) ->
     [{Path, Module, Handle}
      || {Path, #proc{module = Module} = Proc} <- quorate_tree_walk:list(Tree),
         Handle <- of_process(Proc, IsDurable, Known) ++ unread_sockets(Proc)]
-        ++ [{[], Module, Pid} || {Module, Pid, _} <- of_runs(Tree)].
+        ++ [{Path, Module, Pid} || {Path, Module, {Pid, _, _}} <- orphans(Wrapper)].
 
 of_process(#proc{kind = task, pid = Pid, origin = Origin, rule = Rule}, _, _)
   when Origin =/= init, Rule =/= fresh ->

@@ -22,6 +22,7 @@
          written_at = 0 :: quorate_tree_hook:stamp(),
          %% By the wrapper's monitors, with the stamps of the owners: see quorate_tree_running.
          work = #{} :: #{reference() => {term(), Until :: integer() | infinity, Stamps :: term()}},
+         exited_owners = [] :: [{quorate_tree:path(), #proc{}}], % whose work may still run
          quick = none :: quorate_tree_incremental:quick(),
          is_too_large = false :: boolean(),        % that snapshot lacks a state for this reason
          rollbacks = 0 :: non_neg_integer(),

@@ -21,7 +21,7 @@ cases() ->
      a_new_release, timeouts_of_init, a_stop_on_a_timer, what_keeps_it_awake, after_start,
      after_start_of_a_new_child, many_members, each_way_to_spawn, check_sees_work,
      an_unlinked_task, after_a_failed_signal, a_task_of_init, what_init_makes_anew,
-     a_handover_awaits_a_prompt_reply].
+     a_handover_awaits_a_prompt_reply, work_outlives_its_owner].
 
 on_node(Config, Fun) ->
     ok = ct_elixir:load(Config),
@@ -307,6 +307,19 @@ a_handover_awaits_a_prompt_reply(Config) ->
         Server ! go,
         ?assertEqual({{ok, done}, [1]}, {result(Caller), stored()}),
         ok = sys:resume(Wrapper)
+    end).
+
+work_outlives_its_owner(Config) ->
+    on_node(Config, fun() ->
+        [begin
+             create([(named(a, 0))#{restart => transient}]),
+             ok = call(a, fun(N) -> spawn(?MODULE, forever, []), N end),
+             ok = Exit(whereis(a)),
+             ok = ct_trees:save(),
+             ?assertMatch([#{path := [a], reason := work}], info(awake)),
+             lose(),
+             ?assertEqual([{process, nobody}], interrupted())
+         end || Exit <- [fun gen_server:stop/1, fun ct_trees:kill/1]]
     end).
 
 %% Rule 4
