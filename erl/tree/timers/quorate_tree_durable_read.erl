@@ -18,7 +18,8 @@
 %% The links and handles of `init', and the later sockets that the state has.
 -type context() :: #{links := [term()], made := [term()], sockets := [port() | reference()]}.
 %% `awake' says why `sleep_after' has to leave the tree awake.
--type reading() :: #{work => #{term() => OfInit :: boolean()}, awake => [members | subscriptions],
+-type reading() :: #{work => #{term() => IsAwaited :: boolean()}, requests => [reference()],
+                     awake => [members | subscriptions],
                      members => binary(), interrupted => [quorate_tree_interrupted:report()]}.
 
 %% @doc A timer that the start function has set for the process counts as one of its `init'.
@@ -37,18 +38,22 @@ read(Running, Signals, #known{offset = Offset, interrupted = Interrupted} = Know
     OfWork = maps:from_list([Monitor || #{monitors := Own} <- Work, Monitor <- Own]),
     {Carried, Rest} = lists:partition(fun is_carried/1, [Each || {Key, _} = Each <- Running,
                                                                  not is_map_key(Key, OfWork)]),
+    {Requests, Others} = lists:partition(fun(#{type := Type}) -> Type =:= request end, Work),
     Members = quorate_tree_members:reading(),
     Awake = [{members, Members =/= #{} orelse lists:any(fun is_member/1, Rest)},
              {subscriptions, lists:any(fun is_subscription/1, Carried)}],
     {[item(Each, Offset) || Each <- Carried] ++ [{work, none, none, Each} || Each <- Work], Rest,
      Hints ++ restarted_timers(Rest, Known),
      Members#{
-       work => maps:from_list([{Handle, IsOfInit}
-                               || #{handle := Handle, type := Type, is_of_init := IsOfInit} <- Work,
-                                  Type =/= request]),
+       work => maps:from_list([{map_get(handle, Each), is_awaited(Each)} || Each <- Others]),
+       requests => [Ref || #{monitors := [{Ref, _}]} <- Requests],
        awake => [Reason || {Reason, true} <- Awake], interrupted => Interrupted}}.
 
 %% Internals
+
+%% What `init' starts may run as long as its server, except for a task that owes a result.
+is_awaited(#{type := task, monitors := [_ | _]}) -> true;
+is_awaited(#{is_of_init := IsOfInit}) -> not IsOfInit.
 
 is_carried({_, #wait{to = To, detail = #interval{}}}) -> quorate_tree_init_waits:is_self(To);
 is_carried({_, #wait{detail = {_, _}}}) -> true;

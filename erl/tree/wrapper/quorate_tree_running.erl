@@ -12,7 +12,7 @@
 %% An older socket is a lasting connection.
 -define(SOCKET_MS, 60000).
 
-%% @doc Leaves out what `init' has started. Only a durable tree waits for more than its tasks.
+%% @doc Only a durable tree waits for more than its tasks.
 -spec list(#wrapper{}) -> [pid() | port() | reference()].
 list(Wrapper) -> lists:usort([Handle || {_, _, Handle} <- by_owner(Wrapper)]).
 
@@ -23,11 +23,11 @@ awake(#wrapper{options = Options} = Wrapper) ->
                  || quorate_tree_spec:is_durable(Options), {Path, Module, _} <- by_owner(Wrapper)]).
 
 %% @doc Takes the notice of quorate_tree_activity.
--spec watch(atomics:atomics_ref(), [{Handle :: term(), IsOfInit :: boolean()}], #wrapper{}) ->
+-spec watch(atomics:atomics_ref(), [{Handle :: term(), IsAwaited :: boolean()}], #wrapper{}) ->
           #wrapper{}.
 watch(Stamps, New, #wrapper{work = Work} = Wrapper) ->
-    Added = [{monitor_work(Handle), {Handle, awaited_until(Handle, IsOfInit), Stamps}}
-             || {Handle, IsOfInit} <- New],
+    Added = [{monitor_work(Handle), {Handle, awaited_until(Handle, IsAwaited), Stamps}}
+             || {Handle, IsAwaited} <- New],
     Wrapper#wrapper{work = maps:merge(Work, maps:from_list(Added))}.
 
 %% @doc Work may end without a message to its owner, whose entry must not list it any longer.
@@ -89,7 +89,7 @@ by_owner(#wrapper{tree = Tree, options = Options, work = Work} = Wrapper) ->
     Known = maps:groups_from_list(fun({Owner, _}) -> Owner end, fun({_, Each}) -> Each end, Seen),
     [{Path, Module, Handle}
      || {Path, #proc{module = Module} = Proc} <- quorate_tree_walk:list(Tree),
-        Handle <- of_process(Proc, IsDurable, Known) ++ unread_sockets(Proc)]
+        Handle <- of_process(Proc, IsDurable, Known) ++ unread_sockets(Proc) ++ requests(Proc)]
         ++ [{Path, Module, Pid} || {Path, Module, {Pid, _, _}} <- orphans(Wrapper)].
 
 of_process(#proc{kind = task, pid = Pid, origin = Origin, rule = Rule}, _, _)
@@ -110,13 +110,16 @@ unread_sockets(#proc{pid = Pid, first = #{ports := OfInit},
 unread_sockets(_) ->
     [].
 
+requests(#proc{reading = #{waits := #{requests := Refs}}}) -> Refs;
+requests(_) -> [].
+
 deferred(#wrapper{control = Control, options = #{durable := true}}) ->
     [Each || {_, #call{is_deferred = true}} = Each
                  <- maps:to_list(quorate_tree_control:active(Control))];
 deferred(_) ->
     [].
 
-awaited_until(_, true) -> quorate_deadline:now_ms();
+awaited_until(_, false) -> quorate_deadline:now_ms();
 awaited_until(Pid, _) when is_pid(Pid) -> infinity;
 awaited_until(_, _) -> quorate_deadline:in(?SOCKET_MS).
 

@@ -21,7 +21,7 @@ cases() ->
      a_new_release, timeouts_of_init, a_stop_on_a_timer, what_keeps_it_awake, after_start,
      after_start_of_a_new_child, many_members, each_way_to_spawn, check_sees_work,
      an_unlinked_task, after_a_failed_signal, a_task_of_init, what_init_makes_anew,
-     a_handover_awaits_a_prompt_reply, work_outlives_its_owner].
+     a_handover_awaits_a_prompt_reply, work_outlives_its_owner, results_are_awaited].
 
 on_node(Config, Fun) ->
     ok = ct_elixir:load(Config),
@@ -320,6 +320,20 @@ work_outlives_its_owner(Config) ->
              lose(),
              ?assertEqual([{process, nobody}], interrupted())
          end || Exit <- [fun gen_server:stop/1, fun ct_trees:kill/1]]
+    end).
+
+results_are_awaited(Config) ->
+    on_node(Config, fun() ->
+        Work = ct_trees:barrier(),
+        create([server(a, {continue, fun() -> 'Elixir.Task':async(Work) end}),
+                server(b, fun() -> 'Elixir.Task':start_link(?MODULE, forever, []) end),
+                server(c, 0)]),
+        {ok, Service} = ct_plant:start_link(0),
+        ok = call(c, fun(_) -> gen_server:send_request(Service, fun(_) -> Work() end) end),
+        ?assertMatch([#{path := [a], reason := work}, #{path := [c], reason := work}], info(awake)),
+        [ct_trees:reached() ! go || _ <- [a, c]],
+        ok = gen_server:stop(Service),
+        ?awaitMatch([], info(awake))
     end).
 
 %% Rule 4
