@@ -69,6 +69,7 @@ check_saved(Error, _) ->
     Error.
 
 %% An isolated tree may have atoms that this node must not create, so its value isn't decoded.
+%% quorate_untrusted:encode/1 pins this encoding on all releases of OTP.
 format({'$quorate_tree', Format, _}) -> Format;
 format({'$quorate_isolated', <<131, 104, 3, 119, 13, "$quorate_tree", 97, Format, _/binary>>}) ->
     Format;

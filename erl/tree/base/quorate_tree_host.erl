@@ -4,10 +4,8 @@
 %% channel, and {@link quorate_tree:check/3} has no worker at all.
 -module(quorate_tree_host).
 
--export([own/0]).
--export([new/1, started/2, write/3, tell/2, note/2, reply/3, name/1, processes/1]).
--export([is_isolated/0, fits/1, too_large/1]).
--export([has_lease/1]).
+-export([new/1, own/0, started/2, write/3, tell/2, note/2, reply/3, name/1, processes/1]).
+-export([is_isolated/0, fits/1, too_large/1, has_lease/1]).
 
 -export_type([host/0, event/0]).
 

@@ -26,8 +26,7 @@ request(Message, {HasHook, Attach}) ->
                     keep(sent);
                 false ->
                     %% For a server that the tree's records don't have.
-                    Release = fun(State) -> ok = release(), State end,
-                    ok = quorate_tree_deferred:after_restore(Wrapper, Release),
+                    ok = quorate_tree_deferred:after_restore(Wrapper, fun release/1),
                     keep([Message])
             end;
         _ ->
@@ -65,11 +64,10 @@ release() ->
 %% @doc They may call each other, so none continues until all have their messages.
 -spec release_all([#proc{}]) -> ok.
 release_all(Procs) ->
-    Release = fun(State) -> ok = release(), State end,
-    _ = [quorate_tree_otp:send_function(Pid, Release)
+    _ = [quorate_tree_otp:send_function(Pid, fun release/1)
          || #proc{kind = supervisor, pid = Pid} <- Procs],
     quorate_tree_otp:send_to_all([Pid || #proc{kind = server, pid = Pid} = Proc <- Procs,
-                                         has_messages(Proc)], Release).
+                                         has_messages(Proc)], fun release/1).
 
 %% @doc Called by the hook of a supervisor for each message.
 -spec note_start(IsStartChild :: boolean()) -> ok.
@@ -81,6 +79,10 @@ note_start(IsStartChild) ->
     end.
 
 %% Internals
+
+release(State) ->
+    ok = release(),
+    State.
 
 keep(Value) ->
     _ = put(?KEY, Value),

@@ -44,12 +44,10 @@ read(IsDurable) ->
     own().
 
 -spec callers(pid()) -> [{pid(), Request :: term()}].
-callers(Pid) when node(Pid) =/= node() ->
-    [];
 callers(Pid) ->
-    case process_info(Pid, dictionary) of
-        {_, Dictionary} -> maps:get(callers, proplists:get_value(?KEY, Dictionary, #{}), []);
-        undefined -> []
+    case quorate_tree_runtime:in_dictionary(?KEY, Pid) of
+        #{callers := Callers} -> Callers;
+        _ -> []
     end.
 
 %% Internals

@@ -108,8 +108,8 @@ has_auto_shutdown(Stamps) ->
 
 -spec replies(pid()) -> quorate_tree_replies:replies().
 replies(Pid) ->
-    case process_info(Pid, dictionary) of
-        {_, Dictionary} -> hd([Each || {?KEY, #hook{replies = Each}} <- Dictionary] ++ [unwatched]);
+    case quorate_tree_runtime:in_dictionary(?KEY, Pid) of
+        #hook{replies = Replies} -> Replies;
         undefined -> unwatched
     end.
 

@@ -347,8 +347,8 @@ with_waits(Rule, Mode, #own{ties = {_, Monitors}} = Own, #{tables := Tables} = R
     Terms = [map_get(body, Reading) | [Rows || {_, _, _, {_, _, _} = Rows} <- Tables]],
     Public = [Table || {_, Table, _, public} <- Tables],
     Read = fun(How) ->
-                   quorate_tree_waits_read:with_used(Terms, Public,
-                                                quorate_tree_waits_read:read(How, Monitors))
+                   Waits = quorate_tree_waits_read:read(How, Monitors),
+                   quorate_tree_waits_read:with_used(Terms, Public, Waits)
            end,
     case is_tuple(Rule) orelse Own#own.is_supervisor of
         true -> _ = Read(unused), Reading;

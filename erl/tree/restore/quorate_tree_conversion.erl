@@ -13,7 +13,7 @@
 
 -include("../quorate_tree.hrl").
 
-%% @doc Runs in the wrapper before a restore. If a `code_change' would be skipped on a guess, a
+%% @doc Runs in the job before a restore. If a `code_change' would be skipped on a guess, a
 %% durable tree refuses to start, and any other tree keeps a copy of the saved state.
 -spec prepare(#tree{}) -> #tree{}.
 prepare(#tree{options = Options} = Tree) ->

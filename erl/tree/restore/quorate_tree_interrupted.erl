@@ -146,7 +146,7 @@ rewrite(Replace, Entry) ->
 
 is_awaited(#{monitors := Monitors, is_linked := IsLinked}) -> IsLinked orelse Monitors =/= [].
 
-%% The work of a node that can't be reached is out of anybody's reach.
+%% A restore must not wait to connect to a node that is probably lost.
 kill_at({Node, Vm}, Pids) when Node =:= node() ->
     kill(Pids, Vm);
 kill_at({Node, Vm}, Pids) ->

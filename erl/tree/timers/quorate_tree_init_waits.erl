@@ -60,17 +60,14 @@ pair(#{running := Running}, Monitors, #known{begun = Begun, waits = Waits}) ->
     maps:from_list(ByPlace ++ [{Old, New} || {New, Old} <- maps:to_list(Same)]).
 
 %% @doc Returns the waits of the new process that have to end, given the kinds of the saved waits
-%% and the result of {@link pair/3}. So has all that their timers have caused before the restore.
+%% and the result of {@link pair/3}. That includes what their timers have already caused.
 -spec ended(stored(), Awaited :: [kind()], Paired :: map(), #known{}) -> [{term(), #wait{}}].
 ended(#{begun := Counts, timers := Set} = Saved, Awaited, Paired, #known{} = Known) ->
     #known{waits = Waits, begun = Begun, history = History, returned = Returned} = Known,
     Init = [{Kind, 0} || {timer, Kind} <- maps:keys(Counts)] ++ maps:get(init, Saved, []),
     Causes = quorate_tree_init_timers:of_init(History#{init => Init}),
     Old = maps:merge(maps:from_keys(Awaited ++ [{timer, Kind} || Kind <- Causes], 1), Counts),
-    %% The same code has drawn another id for its key, which is no new subscription.
-    HasOtherKeys = maps:get(is_whole, Saved, false)
-        andalso [Kind || {subscription, _} = Kind <- maps:keys(Counts)]
-                    -- [Kind || {Kind, _} <- maps:values(Begun)] =/= [],
+    HasOtherKeys = has_other_keys(Saved, Begun),
     HasEnded = fun(_, #wait{how = behaviour}) -> false; % see has_begun/2
                   (_, #wait{how = monitor}) -> true; % by a message whose effects are overwritten
                   (Key, #wait{began = Began, cause = Cause} = Wait) ->
@@ -98,6 +95,13 @@ has_begun(Type, #{begun := Counts} = Saved) ->
 is_self(To) -> quorate_tree_events:process(To) =:= self().
 
 %% Internals
+
+%% If unchanged code omits a saved key, its keys vary between starts, so none of them is new.
+has_other_keys(#{is_whole := true, begun := Counts}, Begun) ->
+    Saved = [Kind || {subscription, _} = Kind <- maps:keys(Counts)],
+    Saved -- [Kind || {Kind, _} <- maps:values(Begun)] =/= [];
+has_other_keys(_, _) ->
+    false.
 
 %% A restarted server that has stopped on its timer gets that of the new `init'
 %% (quorate_tree_spent).

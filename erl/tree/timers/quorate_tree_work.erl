@@ -27,12 +27,7 @@
 read(Running, {Links, Mail}, #known{durable = #{links := FirstLinks, sockets := Held}} = Known) ->
     Rows = maps:from_list([{Pid, {Began, Function}}
                            || {Pid, Began, Function} <- quorate_tree_work_table:of_owner(self())]),
-    %% The signal of a process that has just exited may still be under way.
-    Monitors = maps:groups_from_list(
-                 fun({_, #wait{to = To}}) -> To end,
-                 [Each || {_, #wait{how = How, to = To, detail = Detail}} = Each <- Running,
-                          ?IS_MONITOR(How),
-                          is_map_key(To, Rows) orelse Detail =/= none andalso is_own(To)]),
+    Monitors = monitors(Running, Rows),
     Linked = maps:from_keys(Links, true),
     Alive = lists:filter(fun quorate_tree_work_table:is_running/1, maps:keys(Rows) ++ Held),
     Tied = maps:keys(Monitors) ++ lists:filter(fun is_own/1, Links -- FirstLinks),
@@ -40,8 +35,7 @@ read(Running, {Links, Mail}, #known{durable = #{links := FirstLinks, sockets := 
     Results = maps:from_keys([Ref || {Ref, _} <- Mail, is_reference(Ref)] ++ results(), true),
     Describe = fun(Handle) ->
                        {Began, Function} = maps:get(Handle, Rows, {later, unknown}),
-                       Own = [{Ref, Wait#wait.message}
-                              || {Ref, Wait} <- maps:get(Handle, Monitors, [])],
+                       Own = maps:get(Handle, Monitors, []),
                        (describe(Handle, Function))#{
                          handle => Handle, monitors => Own, is_linked => is_map_key(Handle, Linked),
                          is_finished => [Ref || {Ref, _} <- Own, is_map_key(Ref, Results)] =/= [],
@@ -99,6 +93,17 @@ event(_) ->
     ok.
 
 %% Internals
+
+%% The rows include a process that has just exited, whose signal may still be under way.
+monitors(Running, Rows) ->
+    IsOfWork = fun({_, #wait{how = How, to = To, detail = Detail}}) when ?IS_MONITOR(How) ->
+                       is_map_key(To, Rows) orelse Detail =/= none andalso is_own(To);
+                  (_) ->
+                       false
+               end,
+    maps:groups_from_list(fun({_, #wait{to = To}}) -> To end,
+                          fun({Ref, #wait{message = Tag}}) -> {Ref, Tag} end,
+                          lists:filter(IsOfWork, Running)).
 
 %% A gap in the trace has hidden its start.
 is_own(_, undefined) -> true;

@@ -107,7 +107,7 @@ cure({_, [start_arguments]}) -> [];
 cure({reference, _}) -> "saves plain references and owed replies";
 cure({port, _}) -> "saves a state with a socket";
 cure({registry_key, _}) -> "carries it";
-cure({deferred_reply, _}) -> "lets the other calls go on";
+cure({deferred_reply, _}) -> "lets the other calls continue";
 cure({link, _}) -> "copes with tasks and subscriptions";
 cure({left_out, [monitor, _]}) -> cure({task, []});
 cure({Reason, _}) when Reason =:= task; Reason =:= pid; Reason =:= monitor -> "copes with tasks";

@@ -30,8 +30,7 @@
 -spec names(#tree{}) -> names().
 names(#tree{options = Options} = Tree) ->
     HasOutside = quorate_tree_spec:carries_all(Options)
-        orelse [Pid || #proc{pid = Pid, saved = #{format := 2}} <- quorate_tree_walk:procs(Tree)]
-                   =/= [],
+        orelse lists:any(fun has_format_2/1, quorate_tree_walk:procs(Tree)),
     Flags = [{outside, HasOutside andalso not quorate_tree_host:is_isolated()},
              {durable, quorate_tree_spec:is_durable(Options)}],
     maps:from_list([{Flag, outside} || {Flag, true} <- Flags] ++ pairs(Tree)).
@@ -142,6 +141,9 @@ problems(Unnamed, Bytes, _) ->
     Types = maps:from_list([{Handle, Type} || {Handle, _, {error, Type}} <- Unnamed]),
     Shown = quorate_tree_terms:shown(Bytes, [{Handle, Place} || {Handle, Place, _} <- Unnamed]),
     [{map_get(Handle, Types), lists:reverse(Place)} || {Handle, Place} <- Shown].
+
+has_format_2(#proc{saved = #{format := 2}}) -> true;
+has_format_2(_) -> false.
 
 update_structs(Term) -> quorate_server_structs:update({?MODULE, []}, Term).
 

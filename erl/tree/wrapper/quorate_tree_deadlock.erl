@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc Explains a save that waits for a server whose own call may wait for that save. It looks
-%% while they wait, since that call's timeout ends the server. A part of quorate_tree_wrapper.
+%% @doc Explains a save that waits for a server whose own call may wait for that save. It must
+%% do so before that call's timeout crashes the server. A part of quorate_tree_wrapper.
 -module(quorate_tree_deadlock).
 
 -export([explain/2, hints/0]).
