@@ -2,11 +2,12 @@
 %% @private
 %% @doc Keeps lookups from filling a node. A relay that was looked up lasts as long as its tree, and
 %% far more trees can sleep than a node has processes. So the relays of sleeping trees offer to
-%% leave, and in a shortage this server accepts the offers of the least recently used.
+%% leave, and in a shortage this server accepts the offers of the least recently used. Programs
+%% keep such pids, so they stay unless they are enough to matter.
 -module(quorate_tree_relay_limit).
 -behaviour(gen_server).
 
--export([start_link/1, offer/1, withdraw/1, is_held/0]).
+-export([start_link/1, offer/1, withdraw/1, is_held/0, queue_bytes/0]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 
 -include("../quorate_tree.hrl").
@@ -14,12 +15,15 @@
 %% Percent of the process limit. Idle servers are put to sleep only above these (quorate_admission).
 -define(HIGH, 70).
 -define(LOW, 60).
+-define(ALWAYS_KEPT, 5).
 %% Memory is short as for servers: this many percent below `max_load', or with this much left.
 -define(MEMORY_MAX, 95).
 -define(MEMORY_MARGIN, 5).
 -define(RESERVE, (56 bsl 20)).
-%% Fewer relays have too little memory to matter.
+%% Fewer relays have too little memory to matter, as do those with a tenth of what is free.
 -define(COUNT_MIN, 250).
+-define(RELAY_BYTES, 3000).
+-define(QUEUE_BYTES_MAX, (1 bsl 30)).
 %% Each relay asks the members before it leaves.
 -define(LEAVING_MAX, 10000).
 %% Longer than a relay takes to leave.
@@ -31,7 +35,8 @@
                 timer = none :: reference() | none}).
 
 -spec start_link(MaxLoad :: map()) -> gen_server:start_ret().
-start_link(MaxLoad) -> gen_server:start_link({local, ?MODULE}, ?MODULE, MaxLoad, []).
+start_link(MaxLoad) ->
+    gen_server:start_link({local, ?MODULE}, ?MODULE, {MaxLoad, quorate_cgroup:find(memory)}, []).
 
 %% @doc The calling relay may get `{?TAG, make_room}', once.
 -spec offer(UsedAt :: integer()) -> ok.
@@ -57,14 +62,24 @@ is_held() ->
     [{_, Watchers}, {_, Links}] = process_info(self(), [monitored_by, links]),
     length(lists:usort(Watchers)) > 1 orelse Links =/= [].
 
--spec init(map()) -> {ok, #state{}}.
-init(MaxLoad) ->
-    ?MODULE = ets:new(?MODULE, [named_table, public, ordered_set]),
-    {ok, #state{memory_max = maps:get(memory, MaxLoad, ?MEMORY_MAX),
-                groups = quorate_cgroup:find(memory)}}.
+%% @doc Returns how much memory the node can spare for the queue of a relay.
+-spec queue_bytes() -> non_neg_integer().
+queue_bytes() ->
+    try gen_server:call(?MODULE, queue_bytes)
+    catch exit:_ -> 0
+    end.
 
--spec handle_call(term(), gen_server:from(), #state{}) -> {reply, {error, unknown}, #state{}}.
-handle_call(_, _, State) -> {reply, {error, unknown}, State}.
+-spec init({MaxLoad :: map(), [quorate_cgroup:group()]}) -> {ok, #state{}}.
+init({MaxLoad, Groups}) ->
+    ?MODULE = ets:new(?MODULE, [named_table, public, ordered_set]),
+    {ok, #state{memory_max = maps:get(memory, MaxLoad, ?MEMORY_MAX), groups = Groups}}.
+
+-spec handle_call(queue_bytes, gen_server:from(), #state{}) -> {reply, non_neg_integer(), #state{}}.
+handle_call(queue_bytes, _, #state{groups = Groups} = State) ->
+    case quorate_os:memory(Groups) of
+        {_, infinity} -> {reply, ?QUEUE_BYTES_MAX, State};
+        {_, Free} -> {reply, min(?QUEUE_BYTES_MAX, Free div 4), State}
+    end.
 
 -spec handle_cast(offered, #state{}) -> {noreply, #state{}}.
 handle_cast(offered, State) -> {noreply, with_timer(make_room(for_processes(State), State))}.
@@ -87,8 +102,9 @@ handle_info(_, State) ->
 for_processes(#state{leaving = Leaving}) ->
     Staying = erlang:system_info(process_count) - Leaving,
     Limit = erlang:system_info(process_limit),
+    Surplus = max(0, ets:info(?MODULE, size) - Limit * ?ALWAYS_KEPT div 100),
     case Staying * 100 >= Limit * ?HIGH of
-        true -> Staying - Limit * ?LOW div 100;
+        true -> min(Surplus, Staying - Limit * ?LOW div 100);
         false -> 0
     end.
 
@@ -96,6 +112,7 @@ for_memory(Offers, _) when Offers =< ?COUNT_MIN ->
     0;
 for_memory(Offers, #state{memory_max = Max, groups = Groups}) ->
     case quorate_os:memory(Groups) of
+        {_, Free} when Free > 10 * Offers * ?RELAY_BYTES -> 0;
         {Percent, Free} when Percent >= Max - ?MEMORY_MARGIN; Free < ?RESERVE -> Offers div 4;
         _ -> 0
     end.

@@ -16,7 +16,8 @@
 -type stopped() :: {#mail{}, Reply :: term(), IsFinal :: boolean()} | {#mail{}, unanswered}.
 
 -define(LOG_MS, 60000).
--define(QUEUE_BYTES_MAX, (32 bsl 20)).
+%% A queue may have this size however little memory is free.
+-define(QUEUE_BYTES, (32 bsl 20)).
 %% What a message costs beside its size.
 -define(MAIL_BYTES, 256).
 
@@ -82,7 +83,7 @@ settle({Mail, _, _}, kept, Id) -> fail(Mail, {ended, rolled_back}, Id).
 limit(Queue, Now, Id) ->
     case lists:reverse(Queue) of
         [#mail{tick = Tick} | _] = Mails when Now - Tick > 1 ->
-            fit(Mails, ?QUEUE_BYTES_MAX, [], Id);
+            fit(Mails, allowance(Mails), [], Id);
         _ ->
             Queue
     end.
@@ -137,11 +138,18 @@ take_monitor(#mail{sender = Sender} = Mail, {Abandoned, Monitors}) ->
         #{} -> {[Mail | Abandoned], Monitors}
     end.
 
+allowance(Mails) ->
+    case lists:sum(lists:map(fun bytes/1, Mails)) > ?QUEUE_BYTES of
+        true -> max(?QUEUE_BYTES, quorate_tree_relay_limit:queue_bytes());
+        false -> ?QUEUE_BYTES
+    end.
+
+bytes(#mail{action = Action}) -> ?MAIL_BYTES + erlang:external_size(Action).
+
 fit([], _, Kept, _) ->
     Kept;
-fit([#mail{action = Action} = Mail | Rest], Bytes, Kept, Id)
-  when Bytes > 0; element(1, Mail#mail.asker) =:= flush ->
-    fit(Rest, Bytes - ?MAIL_BYTES - erlang:external_size(Action), [Mail | Kept], Id);
+fit([Mail | Rest], Bytes, Kept, Id) when Bytes > 0; element(1, Mail#mail.asker) =:= flush ->
+    fit(Rest, Bytes - bytes(Mail), [Mail | Kept], Id);
 fit([Mail | Rest], Bytes, Kept, Id) ->
     ok = fail(Mail, busy, Id),
     fit(Rest, Bytes, Kept, Id).

@@ -15,6 +15,7 @@ suite() -> [{timetrap, {seconds, 120}}].
 
 all() ->
     [casts_outlast_their_node, the_last_node_logs_its_casts, a_queue_is_bounded,
+     a_queue_uses_free_memory, a_few_relays_stay,
      relays_make_room_for_processes, relays_make_room_in_memory, a_blocked_restore_is_logged].
 
 init_per_testcase(Case, Config) -> [{context, quorate_ct:start(Case)} | Config].
@@ -48,7 +49,12 @@ the_last_node_logs_its_casts(Config) -> on(local([], Config), fun() ->
 end).
 
 %% The tree waits in its init.
-a_queue_is_bounded(Config) -> on(local([], Config), fun() ->
+a_queue_is_bounded(Config) -> flood(20, 32, Config).
+
+a_queue_uses_free_memory(Config) -> flood(200, 50, Config).
+
+flood(FreeMib, KeptMib, Config) -> on(local([], Config), fun() ->
+    set_free_memory(FreeMib, Config),
     create(1, {0, []}),
     true = ct_releases:sleep(id(1)),
     ct_trees:follow_log(),
@@ -60,21 +66,28 @@ a_queue_is_bounded(Config) -> on(local([], Config), fun() ->
     ct_trees:await_log("may be lost (busy)"),
     Root ! go,
     ?awaitMatch([_ | _], catch received(1)),
-    ?assertEqual(lists:seq(1, 32), received(1))
+    ?assertEqual(lists:seq(1, KeptMib), received(1))
 end).
 
 relays_make_room_for_processes(Config) -> on(local(["+P", "1024"], Config), fun() ->
     {Kept, Relays} = look_up(400),
     ?assertEqual(Relays, alive(Relays)),
-    _ = [spawn_link(timer, sleep, [infinity])
-         || _ <- lists:seq(erlang:system_info(process_count), 730)],
+    fill_with_processes(730),
     assert_oldest_leave(Kept, Relays)
 end).
 
-%% By that limit, memory is always short.
+%% Something else has filled the node, so their exit would gain nothing.
+a_few_relays_stay(Config) -> on(local(["+P", "8192"], Config), fun() ->
+    set_free_memory(50, Config),
+    fill_with_processes(6000),
+    {_, Relays} = look_up(300),
+    ?awaitMatch(301, ets:info(quorate_tree_relay_limit, size)),
+    timer:sleep(3500), % for a pass of the server, and the exits that would follow it
+    ?assertEqual(Relays, alive(Relays))
+end).
+
 relays_make_room_in_memory(Config) -> on(local([], Config), fun() ->
-    ok = supervisor:terminate_child(quorate_sup, quorate_tree_relay_limit),
-    {ok, _} = quorate_tree_relay_limit:start_link(#{memory => 1}),
+    set_free_memory(5, Config),
     {Kept, Relays} = look_up(300),
     assert_oldest_leave(Kept, Relays)
 end).
@@ -140,6 +153,19 @@ handle_info({count, To}, {Sent, Got}) ->
     {noreply, {Sent + 1, Got}}.
 
 %% Helpers
+
+fill_with_processes(Count) ->
+    [spawn_link(timer, sleep, [infinity])
+     || _ <- lists:seq(erlang:system_info(process_count), Count)].
+
+%% Only the relays see this control group.
+set_free_memory(Mib, Config) ->
+    Dir = ?config(priv_dir, Config),
+    [ok = file:write_file(filename:join(Dir, File), integer_to_list(Size bsl 20))
+     || {File, Size} <- [{"memory.max", 1000}, {"memory.current", 1000 - Mib}]],
+    Name = quorate_tree_relay_limit,
+    ok = supervisor:terminate_child(quorate_sup, Name),
+    {ok, _} = gen_server:start_link({local, Name}, Name, {#{}, [{v2, Dir}]}, []).
 
 to(N) when N < 6 -> name(N);
 to(N) -> quorate_tree:whereis_name(id(N)).
