@@ -3,6 +3,7 @@
 %% name, its states and its messages, so these must stay as they are. compat_room:call/2 calls it.
 -module(compat_durable).
 -export([start_link/1, is_member/1]).
+-export([start_child/2, refuse_once/1, is_deleted/1, scores/0]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 
 -spec start_link(binary()) -> gen_server:start_ret().
@@ -10,6 +11,32 @@ start_link(Id) -> gen_server:start_link({via, quorate_tree, Id}, ?MODULE, [], []
 
 -spec is_member(binary()) -> boolean().
 is_member(Id) -> lists:member(compat_room:call(Id, pid), pg:get_members(?MODULE, group)).
+
+-spec start_child({module(), atom(), [binary()]}, map()) -> {ok, pid()}.
+start_child(Start, Options) ->
+    quorate_supervisor:start_child(supervisor(), #{start => Start, restart => transient}, Options).
+
+%% A start function that fails the first time after its fixture was opened.
+-spec refuse_once(binary()) -> gen_server:start_ret().
+refuse_once(Id) ->
+    case {compat_workflow:phase(), persistent_term:get({?MODULE, Id}, first)} of
+        {opened, first} -> persistent_term:put({?MODULE, Id}, later), {error, refused};
+        _ -> compat_room:start_link(Id)
+    end.
+
+-spec is_deleted(binary()) -> true | not_yet.
+is_deleted(Id) -> quorate:sandbox(Id) =:= {error, not_found} orelse not_yet.
+
+-spec scores() -> [{ChildId :: binary(), term()}].
+scores() ->
+    [{Id, gen_server:call(Pid, {get, score}, 30000)}
+     || {Id, Pid, _, _} <- quorate_supervisor:which_children(supervisor())].
+
+supervisor() ->
+    _ = quorate_supervisor:start_link(#{name => rooms, registry => quorate_tree, prefix => "room:",
+                                        key => fun(Id) -> Id end,
+                                        checkpoint => #{interval => 3600000}}),
+    rooms.
 
 -spec init([]) -> {ok, map()}.
 init([]) ->

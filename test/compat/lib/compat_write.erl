@@ -10,7 +10,7 @@
 main() ->
     All = ["single", "killed", "snapshot", "trio", "grown", "embedded", "tables", "restarted",
            "restarted3", "carryover", "adoption", "trees", "records", "rooms", "rooms_postgres",
-           "durable" | compat_write_servers:names() ++ compat_write_jobs:names()],
+           "durable", "children" | compat_write_servers:names() ++ compat_write_jobs:names()],
     Only = string:lexemes(os:getenv("COMPAT_ONLY", string:join(All, " ")), " "),
     compat:run("make-fixtures", fun() ->
         _ = [begin
@@ -247,6 +247,9 @@ fixture("records") ->
 
 fixture("durable") ->
     compat_write_rooms:durable();
+
+fixture("children") ->
+    compat_write_rooms:children();
 
 fixture("rooms") ->
     compat_write_rooms:on_members();

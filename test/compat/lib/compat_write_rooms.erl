@@ -1,8 +1,8 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% Makes the fixtures with what 0.10.0 adds to trees, jobs and the database's schema, and the
-%% fixture with the durable trees of 0.11.0.
+%% fixtures with the durable and supervised trees of 0.11.0.
 -module(compat_write_rooms).
--export([on_members/0, in_postgres/0, durable/0]).
+-export([on_members/0, in_postgres/0, durable/0, children/0]).
 -import(compat, [on/2, work/1]).
 -import(compat_facts, [record/2]).
 -import(compat_write_jobs, [act/3]).
@@ -63,6 +63,33 @@ durable() ->
 durable(Worker, Id, Request) ->
     ok = create(Worker, Id, {compat_durable, start_link, [Id]}, #{durable => true}, [Request]),
     Id.
+
+%% Their specifications name their creator. Only a failed start without a state reads that.
+-spec children() -> ok.
+children() ->
+    {Member, Worker} = start(children, []),
+    [Open, Refusing, Finished] = [<<"room:open">>, <<"room:refusing">>, <<"room:finished">>],
+    ok = on(Worker, fun() ->
+        {ok, _} = compat_durable:start_child({compat_room, start_link, [Open]}, #{}),
+        ok = compat_room:call(Open, {put, score, 1}),
+        {ok, _} = compat_durable:start_child({compat_durable, refuse_once, [Refusing]},
+                                             #{tree => true}),
+        {ok, _} = compat_durable:start_child({compat_room, start_link, [Finished]}, #{}),
+        finish_unreported(Finished)
+    end),
+    Facts = [call(Open, {get, score}, 1), call(Refusing, {get, score}, none),
+             {call, compat_durable, is_deleted, [Finished], true},
+             {call, compat_durable, scores, [], [{<<"open">>, 1}, {<<"refusing">>, none}]}],
+    compat_write_servers:finish("children", [Member], [Worker], [], [{open, members} | Facts]).
+
+%% The log keeps the sandbox, so only its state says that it has finished.
+finish_unreported(Id) ->
+    {ok, Sandbox, _} = quorate_node_table:sandbox(Id),
+    ok = sys:suspend(Sandbox),
+    {ok, #{pid := Pid}} = quorate:sandbox(Id),
+    ok = gen_server:stop(Pid),
+    {ok, {_, _, #{finished := 0}}, _} = quorate:recover_state(Id),
+    ok.
 
 start(Short, Arguments) ->
     [#{name := Name} = Member] = compat_write:members([Short], Arguments),

@@ -17,28 +17,32 @@
 -define(DURABLE, #{durable => true}).
 %% With its default priority, an isolated tree would starve on a busy machine.
 -define(ISOLATED, #{priority => normal}).
+-define(HAS_DATABASE(Group), (Group =:= takeovers orelse Group =:= durable_takeovers
+                              orelse Group =:= finished_takeovers)).
 
 suite() -> [{timetrap, {seconds, 180}}].
 
 all() -> [{group, workers}, {group, restores}, {group, holds}, {group, takeovers},
-          {group, durable}, {group, durable_takeovers}].
+          {group, durable}, {group, durable_takeovers}, {group, finished_takeovers}].
 
 groups() ->
-    [{workers, [], [moves_and_drains, an_evicted_tree_wakes, an_isolated_tree]},
+    [{workers, [], [moves_and_drains, an_evicted_tree_wakes, an_isolated_tree,
+                    a_finished_tree_stays_finished]},
      {restores, [], [a_restored_sleeper_counts_its_time_once, backups]},
      {holds, [], [restores_hold_overdue_timers]},
      {takeovers, [], [a_takeover]},
      {durable, [], [work_on_the_old_node, a_durable_tree, durable_backups]},
-     {durable_takeovers, [], [a_durable_takeover]}].
+     {durable_takeovers, [], [a_durable_takeover]},
+     {finished_takeovers, [], [a_takeover_of_a_finished_tree]}].
 
-init_per_group(Group, Given) when Group =/= takeovers, Group =/= durable_takeovers ->
+init_per_group(Group, Given) when not ?HAS_DATABASE(Group) ->
     Config = ct_cluster:start(quorate_ct:start(tree_waits), ["--sleeping-max", "0"], Given),
     true = ct_backup:await_version(?config(client, Config), ?config(members, Config)),
     [{workers, [worker(Name, Config) || Name <- ["w1", "w2"]]} | Config];
 init_per_group(_, Config) ->
     ct_database:open(?MODULE, Config).
 
-end_per_group(Group, Config) when Group =:= takeovers; Group =:= durable_takeovers ->
+end_per_group(Group, Config) when ?HAS_DATABASE(Group) ->
     ct_takeover:clean_up(Config),
     ct_database:close(Config);
 end_per_group(_, Config) ->
@@ -231,6 +235,39 @@ takeover(Tree, Config) ->
         ?awaitMatch([ring], state(a)),
         ?assertMatch({Ann, Ms} when abs(Ms) < 20, {call(a, {get, pid}), due() - Due})
     end).
+
+%% A backup from between its last reply and its deletion doesn't bring it back either.
+a_finished_tree_stays_finished(Config) ->
+    [First | _] = ?config(workers, Config),
+    Old = [{member, hd(?config(members, Config))} | Config],
+    [begin
+         Sandbox = on(First, fun() -> finish(Isolation) end),
+         _ = ct_rollbacks:backup(["create"], Old),
+         on(First, fun() -> ct_trees:kill(Sandbox), ct_releases:await_status(tree, not_found) end),
+         _ = ct_rollbacks:backup(["restore", "--sandbox", "tree", "--yes"], Old),
+         on(First, fun assert_id_is_free/0)
+     end || Isolation <- [false, ?ISOLATED]].
+
+a_takeover_of_a_finished_tree(Config) ->
+    First = ct_takeover:start(Config, []),
+    _ = on(First, fun() -> finish(false) end),
+    ct_takeover:kill(Config, First),
+    on(ct_takeover:start(Config, []), fun assert_id_is_free/0).
+
+%% Returns the sandbox's process, which is suspended so that it can't report the exit.
+finish(Isolation) ->
+    Pid = create((ct_plant:server(root, 1))#{restart => transient},
+                 #{tree => ?DURABLE, isolation => Isolation}),
+    2 = call([], add),
+    {ok, Sandbox, _} = erpc:call(node(Pid), quorate_node_table, sandbox, [<<"tree">>]),
+    ok = sys:suspend(Sandbox),
+    ok = call([], {stop, normal}),
+    Sandbox.
+
+assert_id_is_free() ->
+    ct_releases:await_status(tree, not_found),
+    create((ct_plant:server(root, 0))#{restart => transient}, #{tree => ?DURABLE}),
+    ?assertEqual(1, call([], add)).
 
 due() -> element(3, lists:keyfind(close, 2, waits())).
 
