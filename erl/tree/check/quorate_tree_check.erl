@@ -230,13 +230,12 @@ exercise(Wrapper, Observer, {_, Options} = Tree, Exercise) ->
     Watched = [Child || {Child, _} <- Unadapted, not skips_terminate(Child, Tree)],
     ok = quorate_tree_observer:follow(local_pids(Watched), [], Observer),
     ok = quorate_tree_observer:watch_terminate([Of || #{module := Of} <- Watched], Observer),
-    case Tree of
-        {_, #{durable := true}} ->
-            {quorate_tree_durable_hints:add(Report, Children, entries(Value)), Value, Watched,
-             Info};
-        _ ->
-            {Report, Value, Watched, Info}
-    end.
+    {with_durable_hints(Report, Children, Value, Tree), Value, Watched, Info}.
+
+with_durable_hints(Report, Children, Value, {_, #{durable := true}}) ->
+    quorate_tree_durable_hints:add(Report, Children, entries(Value));
+with_durable_hints(Report, _, _, _) ->
+    Report.
 
 %% Takes the reason with which a server has exited while the exercise called it.
 explain({noproc, {_, call, [{via, Module, _} = Name | _]}})
@@ -248,8 +247,6 @@ explain(_) ->
 
 local_pids(Children) -> [Pid || #{pid := Pid} <- Children, node(Pid) =:= node()].
 
-deferred_replies(_, {_, #{durable := true}}) ->
-    [];
 deferred_replies(Children, {_, Options}) ->
     [quorate_tree_report:problem(Path, Module, {deferred_reply, []})
      || #{path := Path, module := Module, pid := Pid} <- Children, node(Pid) =:= node(),
@@ -322,7 +319,7 @@ skips_terminate(#{path := Path, module := Module}, {_, Options}) ->
 
 %% Internals: the trace
 
-%% A traced process knows whether it has ended such a thing since.
+%% The hints of a traced process show whether that interval or registration still exists.
 is_left({{Module, _, _}, _}, Path, Hints) ->
     Reasons = [Reason || #{path := At, reason := Reason} <- Hints, At =:= Path],
     case Module of

@@ -18,6 +18,8 @@
 %% A reference is listed once more for each map around it, with a hash of that map's keys.
 -type handle() :: pid() | reference() | {reference(), integer()}.
 
+-define(INFO_MS, 10000).
+
 %% @doc Returns what the observer keeps of a message.
 -spec summary(Message :: term(), To :: term()) -> [sent()].
 summary(?CALL(_, {?TAG, Request, _, _}), To) ->
@@ -44,17 +46,19 @@ of_exercise(Entries, Children, Facts, Options) ->
     Bypassed = [Pid || #{sent := Sent, found := Found} <- Tests, {call, Pid, _} <- Sent,
                        lists:member(Pid, Found)],
     Callers = [Caller || Pid <- Own, Caller <- saved_callers(Pid, Options)] -- Own,
+    Saves = quorate_tree_relay_protocol:saves_stops(Options),
+    Findings = fun(#{pid := Pid} = Child, Entry) ->
+                       Sent = outward(Child, Aliases, Facts),
+                       References = references(Entry, maps:get(Pid, Facts, #{})),
+                       [{own_pid, has_any(Own, Sent)},
+                        {own_reference, has_any(References, without_state(Entry, Sent))},
+                        {bypasses_quorate, lists:member(Pid, Bypassed)},
+                        {calls_its_caller, has_any(Callers, called(call, Pid, Facts) -- Own)},
+                        {calls_tree, Saves andalso calls_its_kind(Child, Facts)}]
+               end,
     [quorate_tree_report:problem(Path, Module, {Reason, []})
-     || #{path := Path, module := Module, pid := Pid, type := worker} = Child <- Children,
-        #{Path := Entry} <- [Entries], Sent <- [outward(Child, Aliases, Facts)],
-        Calls <- [[{Type, To} || {Type, To, _} <- sent(Pid, Facts), not lists:member(To, Own)]],
-        {Reason, true} <-
-            [{own_pid, has_any(Own, Sent)},
-             {own_reference, has_any(references(Entry, maps:get(Pid, Facts, #{})),
-                                     without_state(Entry, Sent))},
-             {bypasses_quorate, lists:member(Pid, Bypassed)},
-             {calls_its_caller, has_any(Callers, [To || {call, To} <- Calls])},
-             {calls_tree, saves(Options) andalso lists:keymember(tree, 1, Calls)}]].
+     || #{path := Path, module := Module, type := worker} = Child <- Children,
+        #{Path := Entry} <- [Entries], {Reason, true} <- Findings(Child, Entry)].
 
 %% @doc Returns whether a child has sent its new pid out after its restore, as by `after_start'.
 -spec hands_out_pid(Child :: map(), quorate_tree_observer:facts()) -> boolean().
@@ -122,8 +126,28 @@ is_same_code(proc_lib, Pid, _) ->
 is_same_code(Of, _, Module) ->
     lists:member(application:get_application(Of), [undefined, application:get_application(Module)]).
 
-saves(Options) ->
-    quorate_tree_spec:is_durable(Options) orelse maps:get(save_calls, Options, false) =/= false.
+called(Type, Pid, Facts) -> lists:usort([To || {Its, To, _} <- sent(Pid, Facts), Its =:= Type]).
+
+%% A tree with the same module can make that call in the other direction. Nothing shows whether any
+%% other tree calls back.
+calls_its_kind(#{pid := Pid, module := Module}, Facts) ->
+    Ids = [Id || To <- called(tree, Pid, Facts), {ok, Id} <- [tree_id(To)]],
+    lists:member(Module, lists:flatmap(fun modules/1, Ids)).
+
+modules(Id) ->
+    Request = fun() -> {?TAG, info, false, ?INFO_MS} end,
+    case quorate_owner_call:call_tree(Id, Request, quorate_deadline:in(?INFO_MS)) of
+        {ok, {?TAG, {ok, #{children := Children}}}} -> [Module || #{module := Module} <- Children];
+        _ -> []
+    end.
+
+tree_id(Pid) when is_pid(Pid), node(Pid) =:= node() ->
+    case quorate_tree_name_table:address(Pid) of
+        {ok, {Id, _}} -> {ok, Id};
+        error -> quorate_tree_names:tree_of(Pid)
+    end;
+tree_id(_) ->
+    error.
 
 %% Any call may have the option `save', so only an exemption counts.
 saved_callers(Pid, Given) ->

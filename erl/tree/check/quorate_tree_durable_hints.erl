@@ -9,7 +9,7 @@
 -spec add(Report, Children :: [map()], [{quorate_tree:path(), quorate_tree_value:entry()}]) ->
           Report when Report :: map().
 add(#{hints := Hints} = Report, Children, Entries) ->
-    Work = [Each#{path => Path, module => Module}
+    Work = [named(Each#{path => Path, module => Module})
             || #{path := Path, module := Module, pid := Pid, type := worker} <- Children,
                node(Pid) =:= node(), Each <- quorate_tree_work_log:of_server(Pid) ++ replies(Pid)],
     Recovers = [Path || #{path := Path, pid := Pid} <- Children,
@@ -23,6 +23,12 @@ add(#{hints := Hints} = Report, Children, Entries) ->
     Report#{interrupted => Work, hints := lists:uniq(OfWork ++ Hints ++ OfInit)}.
 
 %% Internals
+
+%% Only a running task tells its function.
+named(#{type := task, name := <<>>, module := Owner} = Work) ->
+    Work#{name := quorate_wording:say(quorate_wording:syntax(Owner), {value, Owner})};
+named(Work) ->
+    Work.
 
 replies(Pid) ->
     case quorate_tree_replies:blocks_saves(quorate_tree_hook:replies(Pid), #{}) of

@@ -9,12 +9,14 @@
 -export([trees_of/1]).
 
 -define(ASK_MS, 2000).
+%% Unlike `is_list/1', this guard fails for an improper list.
+-define(IS_LIST(Term), length(Term) >= 0).
 
 %% @doc If the cluster or a node doesn't answer in time, these hints are missing.
 -spec add_to_info(quorate:target(), Info :: map()) -> quorate_tree:info().
 add_to_info(Target, #{hints := Hints, timers := Timers, children := Children,
                       monitors := Monitors} = Info)
-  when length(Hints) + length(Timers) + length(Children) + length(Monitors) > 0 ->
+  when ?IS_LIST(Hints), ?IS_LIST(Timers), ?IS_LIST(Children), ?IS_LIST(Monitors) ->
     More = case quorate_owner_call:tree_id(Target) of
                {ok, Id} -> with_specification(Id, Info);
                {error, _} -> []

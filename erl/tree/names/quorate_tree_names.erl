@@ -78,13 +78,13 @@ surroundings() ->
             isolated
     end.
 
-%% @doc A tree under test has no id. All names are its own, except those of a sandbox that exists.
+%% @doc A tree under test has no id. All names are its own, except those of an existing sandbox
+%% whose id is in none of the names with which it has started a process.
 -spec is_other_tree(quorate:id(), target()) -> boolean().
 is_other_tree(Id, Target) ->
-    {_, Stack} = process_info(self(), current_stacktrace),
     IsOwn = case quorate_tree_relay_protocol:holder(Target) of
                 {Pid, _} -> tree_of(Pid) =:= error;
-                none -> [Frame || {gen, start, _, _} = Frame <- Stack] =/= []
+                none -> is_tested_id(Id)
             end,
     not IsOwn andalso is_pid(whereis(quorate_sup))
         andalso element(1, quorate_client:read(quorate, sandbox, [Id])) =:= ok.
@@ -211,6 +211,14 @@ is_checking(Pid) when is_pid(Pid), node(Pid) =:= node() ->
                                                       end;
 is_checking(_) ->
     false.
+
+%% OTP looks a name up before it starts a process with that name.
+is_tested_id(Id) ->
+    {_, Stack} = process_info(self(), current_stacktrace),
+    case [Frame || {gen, start, _, _} = Frame <- Stack] of
+        [] -> is_pid(quorate_tree_name_table:holder({tested, Id}));
+        _ -> _ = quorate_tree_name_table:register({tested, Id}, self()), true
+    end.
 
 if_tree({ok, Id, _}) ->
     case quorate_node_table:is_tree(Id) of

@@ -19,6 +19,7 @@
 cases() ->
     [handles_in_replies, handles_in_messages, a_monitor_of_another_tree, a_replaced_timer_of_init,
      what_init_began_returns, a_temporary_root, a_call_back, trees_call_each_other,
+     a_call_in_one_direction, a_sandbox_has_the_same_id,
      a_missing_tree_is_explained, a_fresh_child_sends, a_monitor_of_nodes, a_timer_of_a_task,
      a_loop_wakes_forever, calls_bypass_quorate, remedies_name_the_option, no_false_hints].
 
@@ -96,6 +97,21 @@ trees_call_each_other(Config) -> on_node(Config, fun() -> with_other(fun(_) ->
     ct_trees:await_log("two trees that call each other"),
     ?awaitMatch({ok, #{hints := [#{reason := calls_tree}]}}, quorate_tree:info(other))
 end) end).
+
+a_call_in_one_direction(Config) -> on_node(Config, fun() -> with_other(fun(_) ->
+    Ask = fun(_) -> gen_server:call(?VIA(other), get, 30000) end,
+    Exercise = fun(Root) -> gen_server:call(Root, Ask, 30000) end,
+    ?assertEqual([], check(ct_plant:server(a, 0), ?DURABLE, Exercise))
+end) end).
+
+%% An earlier test has left it, with a child that the tree under test doesn't have.
+a_sandbox_has_the_same_id(Config) -> on_node(Config, fun() ->
+    [Table, Ann] = [ct_plant:named(?VIA({tree, Key}), 0) || Key <- [table, ann]],
+    create([Table, Ann]),
+    true = ct_trees:sleep(),
+    Exercise = fun(_) -> ?assertEqual(undefined, quorate_tree:whereis_name({tree, ann})) end,
+    ?assertMatch({ok, _}, quorate_tree:check(ct_plant:tree([Table]), true, Exercise))
+end).
 
 a_missing_tree_is_explained(Config) -> on_node(Config, fun() ->
     Exercise = fun(Root) -> gen_server:call(Root, [{apply, gen_server, call, [?VIA(no), get]}]) end,

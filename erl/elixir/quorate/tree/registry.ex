@@ -58,7 +58,7 @@ defmodule Quorate.Tree.Registry do
   `Quorate.Supervisor.child_ids/1` lists the trees of the cluster.
 
   With `:isolation` all keys are the tree's own, and a server doesn't get its caller's pid. In
-  `Quorate.Tree.check/3` a key is the tree's own unless it leads to a sandbox that exists.
+  `Quorate.Tree.check/3` a key is the tree's own unless it leads to another sandbox that exists.
   """
 
   import Kernel, except: [send: 2]
