@@ -116,9 +116,8 @@ static void add_count(struct findings *findings, uint64_t count)
     }
 }
 
-/* Looks only at those that have waited longest. */
-static const struct sandbox *
-waiting_durable_tree(const struct registry *registry)
+const struct sandbox *checks_find_unplaced(const struct registry *registry,
+                                           checks_sandbox_cb *matches)
 {
     enum { EXAMINED_MAX = 1000 };
     size_t examined = 0;
@@ -128,21 +127,27 @@ waiting_durable_tree(const struct registry *registry)
             const struct sandbox *sandbox =
                 LIST_ENTRY(item, struct sandbox, worker_link);
 
-            if (tree_spec_is_durable(sandbox->spec)) {
+            if (matches(sandbox)) {
                 return sandbox;
             }
             if (++examined >= EXAMINED_MAX) {
-                break;
+                break; /* the first of each further priority still counts */
             }
         }
     }
     return NULL;
 }
 
+static bool is_durable_tree(const struct sandbox *sandbox)
+{
+    return tree_spec_is_durable(sandbox->spec);
+}
+
 static void add_old_workers(const struct registry *registry,
                             struct findings *findings)
 {
-    const struct sandbox *tree = waiting_durable_tree(registry);
+    const struct sandbox *tree =
+        checks_find_unplaced(registry, is_durable_tree);
     const struct worker *worker;
     size_t position = 0;
 

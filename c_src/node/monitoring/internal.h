@@ -80,6 +80,11 @@ void disk_tick(struct node *node);
 void disk_close(struct node *node);
 bool disk_is_filling(const struct disk_space *space);
 
+/* check_sandboxes.c: searches only those that have waited longest. */
+typedef bool checks_sandbox_cb(const struct sandbox *sandbox);
+const struct sandbox *checks_find_unplaced(const struct registry *registry,
+                                           checks_sandbox_cb *matches);
+
 /* disk_watch.c: sets and clears `is_dir_missing`. */
 int disk_watch_start(struct node *node, struct buf *error) MUST_USE;
 void disk_watch_tick(struct node *node);
@@ -87,8 +92,7 @@ void disk_watch_close(struct node *node);
 bool disk_watch_is_hung(const struct node *node);
 bool disk_watch_has_failed(const struct node *node);
 
-/* failing_store.c: sets and clears MEMBER_STORE_FAILS and MEMBER_DISK_FAILED.
- */
+/* failing_store.c: updates MEMBER_STORE_FAILS and MEMBER_DISK_FAILED. */
 void failing_store_tick(struct node *node);
 
 /* heaviest.c, history.c, log_level.c */
