@@ -2,14 +2,14 @@
  * The replicated states of sandboxes, for the parts above. Its folders, of
  * which each calls only those before it (docs/architecture.md):
  *
- *   shared/   what all of them keep in memory; sends their messages
- *   disk/     this member's store: its health, its scrub, and deletions
- *   sets/     which replica sets are complete, reachable or urgent
- *   replicator/ the write path: reads and writes with a majority of the
- * replicas entries/  the entries of evicted sandboxes, and the rounds that copy
- * them evicted/  the states of evicted sandboxes: moves, cleanup and losses
- *   repair/   the states in the registry: missed writes, damage, other replicas
- *   standby/  a copy of all states, for the takeover from a leaver
+ *   shared/      what all of them keep in memory; sends their messages
+ *   disk/        this member's store: its health, its scrub, and deletions
+ *   sets/        which replica sets are complete, reachable or urgent
+ *   replicator/  reads and writes with a majority of the replicas
+ *   entries/     the entries of evicted sandboxes, and rounds that copy them
+ *   evicted/     the states of evicted sandboxes: moves, cleanup and losses
+ *   repair/      states in the registry: missed writes, damage, other replicas
+ *   standby/     a copy of all states, for the takeover from a leaver
  *
  * The files beside this one open them, and pass them ticks and messages. */
 #ifndef QUORATE_NODE_STATES_STATES_H
