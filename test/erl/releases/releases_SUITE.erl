@@ -300,6 +300,11 @@ servers_with_a_newer_vsn(Config) ->
         {ok, ok} = Written,
         {ok, [#{version := Version} | _]} = quorate_server:history(Cart),
         ?assertEqual({error, newer_schema}, quorate_server:revert(Cart, Version)),
+        %% `quorate wait --for starts' leaves such states to their deployment; health reports them.
+        sleep(Id),
+        ?assertEqual({error, {newer_state, 2, 1}}, quorate_server:call(Cart, get, ?WAIT_MS)),
+        await_finding(servers_not_loading),
+        ?assertNot(quorate_start_failures:has(Id)),
         ok = quorate:stop_sandbox(Id)
     end).
 
