@@ -26,7 +26,7 @@ add({_, _, call, {proc_lib, init_ack, _}, _, Now}, Events) ->
     Events#events{started = Now};
 add({_, _, call, ?EXIT_FUNCTION, shutdown, Now}, Events) ->
     Events#events{shut_down = Now};
-add({_, _, call, {rand, seed, _}, How, _}, Events) when How =:= seeded; How =:= unseeded ->
+add({_, _, call, {rand, _, _}, How, _}, Events) when How =:= seeded; How =:= unseeded ->
     Events#events{generator = How};
 add({_, _, call, {'Elixir.Registry', dispatch, _}, Registry, _}, Events) when is_atom(Registry) ->
     hint({local_dispatch, [Registry]}, Events); % quorate_tree_advice looks at the registry

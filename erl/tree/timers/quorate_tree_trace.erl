@@ -143,9 +143,12 @@ marks() ->
 others() ->
     _ = code:ensure_loaded(rand),
     Seeded = {'_', [], [{message, seeded}]},
+    %% Whoever exports a seed may replay its numbers.
+    IsSave = {'=:=', {caller}, {const, {quorate_tree_extras, seed, 0}}},
+    Exported = {'_', [], [{message, {map_get, IsSave, #{true => false, false => seeded}}}]},
     Started = [{'_', [], [{message, started}]}],
     [{{rand, seed, 1}, [{['$1'], [{is_atom, '$1'}], [{message, unseeded}]}, Seeded]},
-     {{rand, seed, 2}, [Seeded]},
+     {{rand, seed, 2}, [Seeded]}, {{rand, export_seed, 0}, [Exported]},
      {{proc_lib, init_ack, 1}, Started}, {{proc_lib, init_ack, 2}, Started},
      {?EXIT_FUNCTION, [{[exit, shutdown, '_'], [], [{message, shutdown}]}]},
      quorate_tree_otp:loop_pattern()

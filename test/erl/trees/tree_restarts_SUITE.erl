@@ -129,6 +129,7 @@ an_unseeded_generator_starts_anew(Config) -> on_node(Config, fun() ->
          {ok, ok} = saved(a, Steps),
          ?assertEqual({Steps, Count}, {Steps, length(lists:usort([Next() || _ <- [1, 2, 3]]))})
      end || {Init, Steps, Count} <- [{[], [Draw], 3}, {[Draw], [], 3}, {[Draw], [Seed], 1},
+                                     {[], [Draw, {apply, rand, export_seed, []}], 1},
                                      {[Seed], [{apply, rand, seed, [exsss]}], 3}]]
 end).
 
