@@ -28,9 +28,8 @@ check(_, _) ->
 -spec changed(quorate:any_id(), Before :: term(), After :: term()) -> ok.
 changed(Id, Before, After) ->
     [{ok, _, Old}, {ok, _, New}] = lists:map(fun quorate_tree_spec:unwrap/1, [Before, After]),
-    Dropped = [{Key, Value}
-               || {Key, Default} <- maps:to_list(maps:without(maps:keys(New), with_defaults(New))),
-                  #{Key := Value} <- [Old], Value =/= Default, Key =/= durable],
+    Omitted = maps:without([durable | maps:keys(New)], with_defaults(New)),
+    Dropped = maps:to_list(maps:with(maps:keys(Omitted), Old)) -- maps:to_list(Omitted),
     case Dropped =/= [] andalso quorate_log:is_first({change_sandbox, module(After), Dropped}) of
         true ->
             logger:warning("quorate: change_sandbox drops ~0tP from tree ~ts, because the option "

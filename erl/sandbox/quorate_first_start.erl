@@ -53,14 +53,14 @@ ask(Pid, Alias, Reason) ->
 %% has missed the answer of tell/3 keeps the sandbox, and a later attempt may succeed.
 outcome(Alias, Result) ->
     receive
-        {Alias, Reason} when Result =:= {error, not_found};
-                             element(1, element(2, Result)) =:= start_failed ->
-            outcome(Alias, {refused, Reason});
-        {Alias, _} ->
-            outcome(Alias, Result)
+        {Alias, Reason} -> outcome(Alias, with_refusal(Reason, Result))
     after 0 ->
         Result
     end.
+
+with_refusal(Reason, {error, not_found}) -> {refused, Reason};
+with_refusal(Reason, {error, {start_failed, _}}) -> {refused, Reason};
+with_refusal(_, Result) -> Result.
 
 %% Another worker may have the code, or the means to run it.
 depends_on_worker({error, undef, _}) -> true;

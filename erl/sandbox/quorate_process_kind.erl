@@ -6,8 +6,7 @@
 %% there. So the exports of that module decide, and otherwise the bottom of the call stack.
 -module(quorate_process_kind).
 
--export([own_links/1]).
--export([of_process/1, is_behaviour_now/1]).
+-export([of_process/1, is_behaviour_now/1, own_links/1]).
 
 -export_type([kind/0]).
 

@@ -39,8 +39,8 @@ watch_tree({Id, _} = Tree, Purpose, Cause) ->
     case {quorate_tree_tasks:find(Asked, quorate_deadline:in(?TREES_MS)), Purpose} of
         {[], _} -> leave;
         {_, rebalancing} -> stay;
-        {[Found], sleep} -> watch(Found, false, not quorate_node_table:swap_idle(Id, false), stay);
-        {[Found], _} -> watch(Found, is_draining(), IsDurable orelse Cause =:= deployment, leave)
+        {[Found], sleep} -> watch_for_sleep(Id, Found);
+        {[Found], move} -> watch_for_move(Found, IsDurable orelse Cause =:= deployment)
     end.
 
 %% @doc Begins the wait of a server that is about to move or to sleep. A drain moves only a few
@@ -92,14 +92,22 @@ is_stopping(Id) ->
 
 %% Internals
 
-watch(Found, _IsDraining = true, _, _) ->
-    lists:foreach(fun quorate_tree_tasks:watch/1, [Found | other_trees()]),
-    wait;
-watch(Found, false, _Waits = true, _) ->
-    ok = quorate_tree_tasks:watch(Found),
-    wait;
-watch(_, false, false, Otherwise) ->
-    Otherwise.
+watch_for_sleep(Id, Found) ->
+    case quorate_node_table:swap_idle(Id, false) of
+        true -> stay; % `sleep_after' has asked
+        false -> watch([Found])
+    end.
+
+watch_for_move(Found, MustWait) ->
+    case is_draining() of
+        true -> watch([Found | other_trees()]);
+        false when MustWait -> watch([Found]);
+        false -> leave
+    end.
+
+watch(Trees) ->
+    lists:foreach(fun quorate_tree_tasks:watch/1, Trees),
+    wait.
 
 %% The first tree that waits in a drain starts the time of all others.
 other_trees() ->
