@@ -123,9 +123,11 @@ end).
 a_stop_on_an_overdue_timer(Config) -> ct_waits:on_node(Config, fun() ->
     [begin
          Spec = ct_waiter:child(a, [], #{close => [{exit, Reason}]}),
-         create(Spec#{restart => Restart}, ?DURABLE),
+         create(Spec#{restart => Restart}, #{tree => #{durable => true, wake_for_timers => false}}),
          {ok, ok} = saved([], [{timer, 1200, close}]),
          _ = quorate:sleep(tree),
+         timer:sleep(1300),
+         _ = quorate:call(tree, get),
          ct_waits:seen(a, close),
          case Restart of
              transient -> await_status(tree, not_found);
