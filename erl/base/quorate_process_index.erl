@@ -15,6 +15,7 @@
 %%
 %% ```
 %%   a user changes or clears one of these trace patterns (users' patterns are never replaced)
+%%   a trace session ends in OTP 27 (quorate_index_probe)
 %%   spawn_request starts a local process: its result doesn't tell the pid
 %%   a process becomes sensitive: it is not traced any more
 %%   processes are spawned faster than this server can follow
@@ -82,12 +83,14 @@ candidates(Keys) ->
 init([]) ->
     _ = process_flag(trap_exit, true),
     self() ! check_size,
+    ok = quorate_index_probe:arm(processes),
     {ok, #state{table = ets:new(?MODULE, [ordered_set, public]),
                 may_be_sensitive = not trace(?SENSITIVE) orelse quorate_node_table:list() =/= []}}.
 
 -spec handle_call(term(), gen_server:from(), #state{}) ->
           {reply, term(), #state{}} | {noreply, #state{}}.
 handle_call({candidates, Keys}, From, #state{is_complete = true} = State) ->
+    ok = untrace_if_broken(),
     case is_traced(?SPAWNS ++ ?SENSITIVE) of
         true ->
             gen_server:reply(From, lookup(Keys, State)),
@@ -229,6 +232,7 @@ examine_new(#state{table = Table, new = New, batches = Batches} = State) ->
 
 %% The processes are listed after the trace has begun, so that none is missed.
 build(#state{may_be_sensitive = Before} = State) ->
+    ok = untrace_if_broken(),
     MayBeSensitive = Before orelse not is_traced(?SENSITIVE),
     State1 = (clear(State))#state{built = quorate_deadline:now_ms(),
                                   may_be_sensitive = MayBeSensitive},
@@ -274,6 +278,12 @@ trace(Patterns) ->
 untrace(Patterns) ->
     lists:foreach(fun({Function, _}) -> erlang:trace_pattern(Function, false, [meta]) end,
                   [Pattern || Pattern <- Patterns, is_traced([Pattern])]).
+
+untrace_if_broken() ->
+    case quorate_index_probe:is_intact(processes) of
+        true -> ok;
+        false -> ok = untrace(?SPAWNS ++ ?SENSITIVE), quorate_index_probe:arm(processes)
+    end.
 
 is_traced(Patterns) ->
     lists:all(fun({Function, _}) -> erlang:trace_info(Function, meta) =:= {meta, self()} end,

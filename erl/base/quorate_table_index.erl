@@ -58,7 +58,8 @@ init([]) ->
 
 -spec handle_call(catch_up, gen_server:from(), []) -> {reply, boolean(), []}.
 handle_call(catch_up, _, State) ->
-    case {lists:all(fun is_ours/1, ?TRACED), lists:all(fun is_free/1, ?TRACED)} of
+    IsTraced = lists:all(fun is_ours/1, ?TRACED) andalso quorate_index_probe:is_intact(tables),
+    case {IsTraced, lists:all(fun is_free/1, ?TRACED)} of
         {true, _} -> {reply, await_trace(), State};
         {false, true} -> {reply, build(), State};
         {false, false} -> true = ets:delete(?MODULE, followed), {reply, false, State}
@@ -85,7 +86,9 @@ candidates(Pid) ->
         _:_ -> ets:all() % Quorate doesn't run in this virtual machine
     end.
 
-is_current() ->
+is_current() -> quorate_index_probe:is_intact(tables) andalso has_followed_all().
+
+has_followed_all() ->
     Followed = ets:lookup(?MODULE, followed),
     Counts = [element(2, erlang:trace_info(Function, call_count)) || {Function, _} <- ?TRACED],
     lists:all(fun erlang:is_integer/1, Counts) andalso Followed =:= [{followed, lists:sum(Counts)}].
@@ -112,6 +115,7 @@ build() ->
     ok = untrace(),
     true = await_trace(),
     true = ets:delete(?MODULE, followed),
+    ok = quorate_index_probe:arm(tables),
     _ = [erlang:trace_pattern(Function, Match, [{meta, self()}, call_count])
          || {Function, Match} <- ?TRACED],
     _ = [add(Owner, Table) || Table <- ets:all(), Owner <- [ets:info(Table, owner)], is_pid(Owner)],

@@ -17,7 +17,21 @@ cases() ->
     [a_checkpoint_repeats_no_write, a_large_tree_gets_patches, waking_many_rooms,
      a_room_may_start_a_child_in_another, idle_children_cost_little, idle_siblings_are_left_alone,
      a_cast_reaches_an_idle_child, a_part_equals_the_whole, a_child_finishes_among_many,
-     shared_terms_are_refused_unencoded, members_cost_little].
+     shared_terms_are_refused_unencoded, members_cost_little, indexes_outlast_a_trace_session].
+
+%% From OTP 27 on, the collector ends its session soon after the last tree has fallen asleep.
+indexes_outlast_a_trace_session(Config) -> on_node(Config, fun() ->
+    Candidates = fun() -> quorate_process_index:candidates([self()]) end,
+    create([server(a, 0)]),
+    true = ct_trees:sleep(),
+    ?awaitMatch(false, begin Candidates(), lists:member(whereis(init), Candidates()) end),
+    [gen_server:stop(Pid) || Pid <- [whereis(quorate_tree_collector)], is_pid(Pid)],
+    New = ct_waits:member(),
+    IsFound = lists:member(New, Candidates()),
+    {ok, ok} = saved(a, fun(_) -> ets:insert(ets:new(late, [named_table]), {row}) end),
+    lose(),
+    ?assertEqual({true, 1}, {IsFound, ets:info(late, size)})
+end).
 
 %% What is left is the encoding of the state, which has their pids and references.
 members_cost_little(Config) -> on_node(Config, fun() ->
