@@ -194,8 +194,13 @@ start(#proc{origin = Origin, request = {Order, Request}} = Proc, Earlier, Contex
 
 contents(#proc{kind = plain} = Proc, _, _) ->
     {quorate_tree_value:identity(Proc), [{unreadable, []}]};
-contents(#proc{kind = event_manager, polled = {First, Now}} = Proc, _, _) ->
-    {quorate_tree_value:identity(Proc), case Now of First -> []; _ -> [{handlers, []}] end};
+contents(#proc{kind = event_manager, polled = {Same, Same}} = Proc, _, _) ->
+    {quorate_tree_value:identity(Proc), []};
+%% The next start sets this body aside, which is then the only sign of the lost handlers.
+contents(#proc{kind = event_manager, polled = {_, Handlers}} = Proc, Earlier, Context) ->
+    Body = quorate_tree_terms:encode(#{state => Handlers}),
+    {Entry, _} = add({body, Body}, Earlier, Context, {quorate_tree_value:identity(Proc), []}),
+    {Entry, [{handlers, []}]};
 contents(#proc{module = Module, reading = Reading} = Proc, Earlier, Context) ->
     Entry = maps:merge(quorate_tree_value:identity(Proc), quorate_tree_code:describe(Module)),
     Parts = case Proc of
