@@ -5,6 +5,7 @@
 -module(quorate_tree_runtime).
 
 -export([spawned/1, is_task_supervisor/0, is_registry/1, callers/1, in_dictionary/2]).
+-export([spawned_server/1]).
 -export([send_interval/3, cancel_timer/2]).
 -export([vm/0, is_resource/1, socket/1, monitor_socket/1, tls_sockets/0, closed_port/0]).
 
@@ -26,6 +27,15 @@ spawned({erlang, apply, [Fun, _]}) when is_function(Fun) ->
 spawned({gen, init_it, _}) -> server;
 spawned({'Elixir.Task.Supervised', _, _}) -> task;
 spawned({Module, Name, _}) -> {Module, Name}.
+
+%% @doc Returns the callback module and the ancestors of a server that was spawned with this call.
+-spec spawned_server({module(), atom(), [term()]}) -> {module(), [pid() | atom()]} | none.
+spawned_server({proc_lib, init_p, [Parent, Ancestors, gen, init_it, [Behaviour | Args]]})
+  when Behaviour =:= gen_server; Behaviour =:= gen_statem ->
+    [_Options, _Argument, Module | _] = lists:reverse(Args),
+    {Module, [Parent | Ancestors]};
+spawned_server(_) ->
+    none.
 
 -spec is_task_supervisor() -> boolean().
 is_task_supervisor() -> get('$initial_call') =:= {supervisor, ?TASK_SUPERVISOR, 1}.

@@ -10,13 +10,23 @@
 %% '''
 -module(quorate_tree_restore).
 
--export([start/3, restore/1, release/1]).
+-export([mute/2, start/3, restore/1, release/1]).
 
 -include("../quorate_tree.hrl").
 
 %% For each step.
 -define(STEP_MS, 30000).
 -define(TASKS_MS, 2000).
+
+%% @doc Runs in the wrapper, before the start function. Siblings may find each other by their `pg'
+%% groups while they start, so only a single server leaves those.
+-spec mute(quorate_tree_value:value(), quorate_tree_spec:options()) -> ok.
+mute({?TAG, _, #{root := Entry}}, Options) ->
+    case subscribers(Entry, Options) of
+        [] -> ok;
+        Modules when is_map_key(children, Entry) -> quorate_tree_collector:mute({Modules, [key]});
+        Modules -> quorate_tree_collector:mute({Modules, [key, group]})
+    end.
 
 %% @doc Returns the records of a tree that has just started, once it has its state.
 -spec start(Root :: pid(), quorate_tree_value:value(), #tree{}) -> #tree{}.
@@ -31,7 +41,12 @@ start(Root, {?TAG, _, #{root := Entry, aside := Aside, resets := Resets} = Value
         {ok, New} ->
             %% The second walk finds what `handle_continue' and tasks have started.
             Tree = settle(await_tasks(settle(New, starting, step())), starting, step()),
-            restore(quorate_tree_walk:map(fun of_init/1, Tree), starting);
+            Restored = restore(quorate_tree_walk:map(fun of_init/1, Tree), starting),
+            ok = case subscribers(Entry, Tree#tree.options) of
+                     [] -> ok;
+                     _ -> quorate_tree_collector:unmute(Tree#tree.wrapper)
+                 end,
+            Restored;
         error ->
             throw({cannot_restore, [], no_answer})
     end.
@@ -65,6 +80,21 @@ release(Tree) ->
 
 step() -> quorate_deadline:in(?STEP_MS).
 
+subscribers(Root, #{durable := true}) ->
+    lists:usort([Module || {_, #{module := Module} = Entry} <- quorate_tree_value:entries([], Root),
+                           may_subscribe(Entry)]);
+subscribers(_, _) ->
+    [].
+
+%% A child that had been stopped runs until the end of the restore.
+may_subscribe(#{stopped := _}) ->
+    true;
+may_subscribe(Entry) ->
+    Items = quorate_tree_waits_stored:items(Entry),
+    Begun = maps:get(begun, quorate_tree_waits_stored:history(Entry), #{}),
+    lists:keymember(key, 1, Items) orelse lists:keymember(group, 1, Items)
+        orelse lists:keymember(subscription, 1, maps:keys(Begun)).
+
 %% A task that loads defaults at each start would overwrite the restored states.
 await_tasks(#tree{root = #proc{saved = none}} = Tree) ->
     Tree;
@@ -77,10 +107,21 @@ await_tasks(#tree{root = #proc{saved = {restore, Entry}}} = Tree) ->
 
 await_all_tasks(Tree) ->
     Until = quorate_deadline:in(?TASKS_MS),
-    Late = [Module || #proc{kind = task, rule = carry, pid = Pid, module = Module}
-                          <- quorate_tree_walk:procs(Tree), not ends_by(Until, Pid)],
+    Procs = quorate_tree_walk:procs(Tree),
+    Late = [Module || #proc{module = Module} = Proc <- Procs,
+                      Pid <- tasks(Proc, Procs, Tree#tree.options), not ends_by(Until, Pid)],
     lists:foreach(fun log_late_task/1, lists:usort(Late)),
     Tree.
+
+%% Only the trace shows a task without a link, such as one under an outside supervisor.
+tasks(#proc{kind = task, rule = carry, pid = Pid}, _, _) ->
+    [Pid];
+tasks(#proc{kind = server, rule = Rule, pid = Owner}, Procs, #{durable := true})
+  when Rule =/= fresh ->
+    [Pid || {Pid, _, task} <- quorate_tree_work_table:running(Owner),
+            not lists:keymember(Pid, #proc.pid, Procs)];
+tasks(_, _, _) ->
+    [].
 
 ends_by(Until, Pid) ->
     Ref = erlang:monitor(process, Pid),
@@ -229,6 +270,7 @@ announce({Path, Proc}, Job, Wrapper) ->
               end,
     fun(State) ->
             ok = quorate_tree_trace:mark({restored, Path}), % what follows isn't the user's work
+            ok = quorate_tree_muting:unmute(),
             Result = Job(State),
             ok = quorate_tree_after_start:release(),
             _ = [Wrapper ! {?TAG, Notice} || Notice <- Notices],

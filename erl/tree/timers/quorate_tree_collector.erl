@@ -11,6 +11,7 @@
 
 -export([during/1, follow/1, release/0, is_following/0, take/0, tell/1, crashes/1]).
 -export([observe/1, catch_up/0, monitors/1, work_for/1, has_shut_down/1]).
+-export([mute/1, unmute/1, await_events/0]).
 -export([start_link/0, init/1, handle_call/3, handle_cast/2, handle_info/2, terminate/2]).
 
 -export_type([generation/0]).
@@ -28,6 +29,7 @@
                 wrappers = #{} :: #{pid() => IsTraced :: boolean()},
                 servers = quorate_tree_repair:new() :: quorate_tree_repair:servers(),
                 observers = #{} :: #{pid() => [quorate_tree_trace:pattern()]},
+                muting = quorate_tree_muting:new() :: quorate_tree_muting:muting(),
                 named = #{} :: #{pid() => [Timer :: reference()]},
                 crashes = quorate_tree_crashes:new() :: quorate_tree_crashes:crashes()}).
 
@@ -104,6 +106,21 @@ observe(Patterns) -> start_and_ask({observe, Patterns}).
 -spec catch_up() -> ok.
 catch_up() -> ask(catch_up, ok).
 
+%% @doc Returns once the collector has handled all events that any process has caused.
+-spec await_events() -> ok.
+await_events() ->
+    ok = await_delivery(all),
+    catch_up().
+
+%% @doc Begins quorate_tree_muting for the tree that the calling wrapper is about to start.
+-spec mute(quorate_tree_muting:plan()) -> ok.
+mute(Plan) ->
+    _ = start_and_ask({mute, Plan}),
+    ok.
+
+-spec unmute(Wrapper :: pid()) -> ok.
+unmute(Wrapper) -> ask({unmute, Wrapper}, ok).
+
 %% @doc `named': these timers are carried, and would outlive the process since they go to its name.
 %% `server': the caller belongs to this tree. `released': that tree is no longer to be traced.
 -spec tell({named, [reference()]} | {server | released, Wrapper :: pid()}
@@ -151,6 +168,11 @@ handle_call({monitors, Pid}, _, State) ->
     {reply, [To || #wait{how = monitor, to = To} <- maps:values(Waits)], State};
 handle_call({has_shut_down, Pid}, _, State) ->
     {reply, (events(Pid, State))#events.shut_down =/= none, State};
+handle_call({mute, Plan}, {Wrapper, _}, #state{muting = Muting, wrappers = Wrappers} = State) ->
+    {reply, ok, State#state{muting = quorate_tree_muting:start(Wrapper, Plan, Muting),
+                            wrappers = watch(Wrapper, true, Wrappers)}};
+handle_call({unmute, Wrapper}, _, #state{muting = Muting} = State) ->
+    {reply, ok, State#state{muting = quorate_tree_muting:finish(Wrapper, Muting)}};
 handle_call(catch_up, _, State) ->
     {reply, ok, State};
 handle_call({take, IsFollowed}, {Pid, _}, #state{trace = Trace, patterns = Patterns} = State) ->
@@ -175,7 +197,8 @@ handle_cast({Pid, News}, #state{crashes = Crashes} = State) ->
 handle_info(Event, #state{observers = Observers} = State) when element(1, Event) =:= trace_ts ->
     _ = [Observer ! Event || Observer <- maps:keys(Observers)],
     ok = quorate_tree_work_table:event(Event),
-    {noreply, event(Event, State)};
+    #state{events = Events, muting = Muting} = Next = event(Event, State),
+    {noreply, Next#state{muting = quorate_tree_muting:event(Event, Events, Muting)}};
 %% Its last events may follow its exit, and `check/3' also reports the work that ends at once.
 handle_info({{quorate_tree_work_table, Pid}, _, _, _, _}, #state{observers = Observers} = State) ->
     Ms = case map_size(Observers) of 0 -> ?USUAL_MS; _ -> ?ANSWER_MS end,
@@ -192,6 +215,7 @@ handle_info({'DOWN', _, process, Pid, _}, #state{observers = Before, named = Nam
     Unused = maps:get(Pid, Before, []) -- lists:append(maps:values(Observers)),
     ok = quorate_tree_trace:delete_patterns(Unused, State#state.trace),
     {noreply, State#state{observers = Observers, named = maps:remove(Pid, Named),
+                          muting = quorate_tree_muting:finish(Pid, State#state.muting),
                           wrappers = maps:remove(Pid, State#state.wrappers)}};
 handle_info(sweep, #state{wrappers = Wrappers, observers = Observers} = State)
   when map_size(Wrappers) + map_size(Observers) =:= 0 ->

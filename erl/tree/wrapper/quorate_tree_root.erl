@@ -124,6 +124,7 @@ call_start(#wrapper{start = {Module, Function, Args}, options = Options}) ->
     end.
 
 start(Stored, Empty, Wrapper) ->
+    ok = quorate_tree_restore:mute(Wrapper#wrapper.saved, Wrapper#wrapper.options),
     try call_start(Wrapper) of
         {ok, Root} when node(Root) =:= node() -> restore(Root, Stored, Empty, Wrapper);
         {ok, Root, _} when node(Root) =:= node() -> restore(Root, Stored, Empty, Wrapper);

@@ -1,0 +1,110 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Keeps broadcasts from the servers of a durable tree until they have their states. With the
+%% state of `init', a server would repeat what it has done long ago.
+%%
+%% A message doesn't show its sender, so it can't be held back. Instead the collector has the server
+%% leave each subscription that the trace shows, and the restore begins by joining again. The trace
+%% omits both. A broadcast that arrives before the subscribing callback returns is still handled.
+-module(quorate_tree_muting).
+
+-export([new/0, start/3, event/3, finish/2]).
+-export([unmute/0]).
+
+-export_type([muting/0, plan/0]).
+
+-include("../quorate_tree_waits.hrl").
+
+-type plan() :: {[module()], [quorate_tree_subscriptions:kind()]}.
+
+-record(muting, {trees = #{} :: #{Wrapper :: pid() => {plan(), Servers :: [pid()]}},
+                 servers = #{} :: #{pid() => [quorate_tree_subscriptions:kind()]}}).
+
+-opaque muting() :: #muting{}.
+
+%% The subscriptions that the server has left, or `unmuted'.
+-define(KEY, '$quorate_tree_muting').
+
+%% In the collector
+
+-spec new() -> muting().
+new() -> #muting{}.
+
+%% @doc Applies to the servers that start below this wrapper from now on.
+-spec start(Wrapper :: pid(), plan(), muting()) -> muting().
+start(Wrapper, Plan, Before) ->
+    #muting{trees = Trees} = Muting = finish(Wrapper, Before),
+    Muting#muting{trees = Trees#{Wrapper => {Plan, []}}}.
+
+%% @doc The events of the processes already include this one.
+-spec event(TraceMessage :: tuple(), #{pid() => #events{}}, muting()) -> muting().
+event({_, Pid, spawned, _, Call, _}, _, #muting{trees = Trees} = Muting) when map_size(Trees) > 0 ->
+    case quorate_tree_runtime:spawned_server(Call) of
+        {Module, Ancestors} -> add(Pid, Module, maps:to_list(maps:with(Ancestors, Trees)), Muting);
+        none -> Muting
+    end;
+event({_, Pid, return_from, {Module, _, _}, _, Now}, Events, #muting{servers = Servers} = Muting)
+  when is_map_key(Pid, Servers), Module =:= pg orelse Module =:= 'Elixir.Registry' ->
+    #events{waits = Waits} = maps:get(Pid, Events, #events{}),
+    _ = [send(Pid, fun() -> mute(Place, Wait) end)
+         || {Place, #wait{detail = {Kind, _}, began = Began} = Wait} <- maps:to_list(Waits),
+            Began =:= Now, lists:member(Kind, map_get(Pid, Servers))],
+    Muting;
+event(_, _, Muting) ->
+    Muting.
+
+%% @doc Unmutes the servers that have received no state.
+-spec finish(Wrapper :: pid(), muting()) -> muting().
+finish(Wrapper, #muting{trees = Trees, servers = Servers} = Muting) ->
+    case maps:take(Wrapper, Trees) of
+        {{_, Pids}, Rest} ->
+            _ = [send(Pid, fun unmute/0) || Pid <- Pids],
+            #muting{trees = Rest, servers = maps:without(Pids, Servers)};
+        error ->
+            Muting
+    end.
+
+%% In the server
+
+%% @doc Joining fails only if the registry or scope has exited, which ends a subscription anyway.
+-spec unmute() -> ok.
+unmute() ->
+    case put(?KEY, unmuted) of
+        [_ | _] = Left ->
+            _ = [quorate_tree_subscriptions:put(Kind, Place, {[], Values}, quorate_deadline:in(0))
+                 || {Kind, Place, Values} <- lists:reverse(Left)],
+            ok;
+        _ ->
+            ok
+    end.
+
+%% Internals
+
+add(Pid, Module, [{Wrapper, {{Modules, Kinds} = Plan, Pids}}], Muting) ->
+    #muting{trees = Trees, servers = Servers} = Muting,
+    case lists:member(Module, Modules) of
+        true -> #muting{trees = Trees#{Wrapper := {Plan, [Pid | Pids]}},
+                        servers = Servers#{Pid => Kinds}};
+        false -> Muting
+    end;
+add(_, _, _, Muting) ->
+    Muting.
+
+send(Pid, Fun) -> quorate_tree_otp:send_function(Pid, fun(State) -> ok = Fun(), State end).
+
+mute(Place, #wait{detail = {Kind, _}} = Wait) ->
+    case get(?KEY) =/= unmuted andalso quorate_tree_subscriptions:is_outside(Kind, Place) of
+        true -> maps:foreach(fun leave/2, quorate_tree_subscriptions:read(#{Place => Wait}));
+        false -> ok
+    end.
+
+%% The link to a registry stays, so that it still counts as made by `init'.
+leave(Place, #wait{detail = {Kind, Values}}) ->
+    Earlier = case get(?KEY) of undefined -> []; Left -> Left end,
+    Links = links(),
+    ok = quorate_tree_subscriptions:put(Kind, Place, {Values, []}, quorate_deadline:in(0)),
+    _ = put(?KEY, [{Kind, Place, Values} | Earlier]),
+    lists:foreach(fun erlang:link/1,
+                  lists:filter(fun quorate_tree_runtime:is_registry/1, Links -- links())).
+
+links() -> element(2, process_info(self(), links)).
