@@ -52,6 +52,7 @@ replies(_, #wrapper{tree = undefined, saved = Value}) ->
 replies(Reason, #wrapper{control = Control, has_root_exited = HasRootExited} = Wrapper) ->
     Active = quorate_tree_control:active(Control),
     Deletes = HasRootExited andalso deletes(Reason, Wrapper),
+    ok = detach_work(Deletes, Wrapper),
     Answered = case quorate_spec:restarts(transient, Reason) of
                    true -> [];
                    false -> unread_replies(Active, quorate_tree_control:unsaved(Control))
@@ -107,6 +108,21 @@ write(Value, #wrapper{host = Host}) ->
         {ok, _} -> {ok, Value};
         {error, Reason} -> {error, {not_saved, Reason}}
     end.
+
+%% Internals: the work
+
+%% As in OTP, what a finished tree has spawned keeps running, such as a task that sends its result.
+%% With the group leader of the sandbox it would be killed.
+detach_work(true, #wrapper{options = #{durable := true}, host = {worker, _}, tree = Tree}) ->
+    ok = quorate_tree_collector:await_events(),
+    Own = {group_leader, group_leader()},
+    {_, Outside} = process_info(whereis(kernel_safe_sup), group_leader),
+    _ = [try group_leader(Outside, Pid) catch error:badarg -> has_exited end
+         || Proc <- quorate_tree_walk:procs(Tree), {Pid, _, _} <- quorate_tree_walk:work(Proc),
+            node(Pid) =:= node(), process_info(Pid, group_leader) =:= Own],
+    ok;
+detach_work(_, _) ->
+    ok.
 
 %% Internals: the calls
 
