@@ -19,7 +19,7 @@
 
 enum { ROUNDS_MIN = 3 }; /* in a row, before a problem is reported */
 
-enum { DIRECTORY, STATES, JOURNAL, ENTRIES, IDENTITY, SEGMENT, WATCHED };
+enum { DIRECTORY, STATES, JOURNAL, ENTRIES, IDENTITY, MARK, SEGMENT, WATCHED };
 
 _Static_assert((int)WAL_SEGMENT_NAME_SIZE <= (int)DIR_PROBE_NAME_SIZE,
                "a segment's name fits");
@@ -38,6 +38,7 @@ static const struct watched first_files[WATCHED] = {
     [JOURNAL] = {.name = "state.journal", .fd = -1},
     [ENTRIES] = {.name = "entries.mdb", .fd = -1},
     [IDENTITY] = {.name = "identity", .fd = -1, .is_renamed = true},
+    [MARK] = {.name = WAL_MARK_NAME, .fd = -1, .is_renamed = true},
     [SEGMENT] = {.name = "", .fd = -1},
 };
 
@@ -74,11 +75,12 @@ static void follow_log(struct dir_probe *probe)
     struct watched *segment = &probe->files[SEGMENT];
     char name[WAL_SEGMENT_NAME_SIZE] = "";
     uint64_t newest;
+    int rv = wal_mark_get(probe->files[DIRECTORY].fd, &newest);
 
-    if (segment->misses >= ROUNDS_MIN) {
+    if (rv == ERR_NOT_FOUND || segment->misses >= ROUNDS_MIN) {
         return;
     }
-    if (wal_mark_get(probe->files[DIRECTORY].fd, &newest) == 0) {
+    if (rv == 0) {
         wal_segment_name(newest, name);
     }
     if (strcmp(name, segment->name) != 0) {

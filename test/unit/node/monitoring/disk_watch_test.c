@@ -44,6 +44,7 @@ static void single_files_are_missed(void **state)
 
     hide_and_return(f, dir, "state.mdb");
     hide_and_return(f, dir, "state.journal");
+    hide_and_return(f, dir, "log");
     hide_and_return(f, dir, "0000000000000001.wal");
 }
 
