@@ -209,6 +209,8 @@ handle_cast({change_spec, Spec}, State) ->
         {ok, Child} -> quorate_sandbox_stop:change_child(Child, State);
         {error, Reason} -> {noreply, complain({options, [Reason]}, State)}
     end;
+handle_cast(child_crashed, #state{early = Early} = State) ->
+    {noreply, State#state{early = quorate_early_crashes:crashed(child, Early)}};
 handle_cast({halt, Why}, State) ->
     failed({quorate_halt, Why}, State);
 handle_cast({stop, restore}, State) ->
@@ -259,6 +261,8 @@ handle_info({child_restarted, Supervisor}, State) ->
         true -> {noreply, quorate_sandbox_child:note_loss(restarted, State)};
         false -> {noreply, State} % it has given up
     end;
+handle_info({timeout, Timer, quorate_early_crashes}, #state{early = Early} = State) ->
+    {noreply, State#state{early = quorate_early_crashes:timeout(Timer, Early)}};
 handle_info(restart, State) ->
     restart(State);
 handle_info(Message, #state{idleness = Watch, checkpoints = Checkpoints} = State) ->

@@ -18,6 +18,7 @@
          pid :: pid() | undefined,
          %% Set until the child has started, if it has a saved state.
          blame = none :: quorate_start_failures:blame() | none,
+         early = none :: quorate_early_crashes:watch(),
          urgency = at_once :: at_once | awaited | bulk, % of its first start (quorate_throttle)
          last = [] :: [pid()],                  % the last child, alive or not
          limit :: quorate_spec:restarts() | undefined, % after that another worker gets it

@@ -131,14 +131,14 @@ not_started(Reason, Context, #state{id = Id, child = Child} = State) ->
 %% Usually linked already; linking again changes nothing.
 started(Pid, {Version, Since}, #state{id = Id, epoch = Epoch, agent = Agent} = State) ->
     true = link(Pid),
-    ok = clear_failure(State),
+    Early = note_start(State),
     ok = pass_on_origin(Pid, State),
     Child = quorate_spec:adapt(State#state.child, Pid),
     Loop = quorate_crash_loop:started(quorate_deadline:in(0), State#state.loop),
     Checkpoints = quorate_checkpoint_scheduler:started(State#state.checkpoints),
     State1 = note_unsaved(check_context(State#state{pid = Pid, last = [Pid], child = Child,
                                                     loop = Loop, checkpoints = Checkpoints,
-                                                    blame = none})),
+                                                    blame = none, early = Early})),
     ok = quorate_restart_watch:started(Child, Pid),
     Agent ! {sandbox, self(), {started, Pid}},
     ok = quorate_start_state:started(Id, State#state.options, Pid),
@@ -149,8 +149,16 @@ started(Pid, {Version, Since}, #state{id = Id, epoch = Epoch, agent = Agent} = S
     {noreply, watch(State1), hibernate}.
 
 %% A server loads its state later, and reports the outcome itself.
-clear_failure(#state{child = #{start := {quorate_server, start_link, _}}}) -> ok;
-clear_failure(#state{id = Id}) -> quorate_start_failures:clear(Id).
+note_start(#state{child = #{start := {quorate_server, start_link, _}}}) ->
+    none;
+note_start(#state{id = Id, child = #{start := {quorate_tree, _, _}}, blame = Blame})
+  when Blame =/= none ->
+    quorate_early_crashes:started(Id, Blame);
+note_start(#state{id = Id, early = none}) ->
+    ok = quorate_start_failures:clear(Id),
+    none;
+note_start(#state{early = Early}) ->
+    Early.
 
 %% A server takes these values itself.
 pass_on_origin(_, #state{child = #{start := {quorate_server, start_link, _}}, options = Options})
@@ -201,8 +209,8 @@ failed(Reason, State) ->
         finish({failed, Reason}, State)
     end.
 
-note_failure(_, #state{blame = none}) ->
-    ok;
+note_failure(Reason, #state{blame = none, early = Early}) ->
+    quorate_early_crashes:gave_up(Reason, Early);
 note_failure(Reason, #state{id = Id, blame = Blame}) ->
     quorate_start_failures:failed(Id, Reason, Blame).
 
@@ -253,7 +261,8 @@ ended(Reason, Restart, #state{id = Id, epoch = Epoch, limit = {Max, Period}} = S
             finish({stopped, final(Restart, Reason)}, State);
         {true, {restart, Loop}} ->
             ok = quorate_telemetry:crashed(Id, Epoch, Reason, restart),
-            restart(State#state{restarts = [Now | Recent], loop = Loop});
+            Early = quorate_early_crashes:crashed(Reason, State#state.early),
+            restart(State#state{restarts = [Now | Recent], loop = Loop, early = Early});
         {true, _} ->
             ok = quorate_telemetry:crashed(Id, Epoch, Reason, give_up),
             failed(Reason, State)

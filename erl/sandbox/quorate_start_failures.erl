@@ -7,6 +7,7 @@
 
 -export([new/0, failed/3, add/3, clear/1, has/1, list/0, put_blame/2, summary/0, may_try/2]).
 -export([is_newer/1, age_ms/0, put_review/1, for_rebalancer/0]).
+-export([reason/1, expect_crashes/0, may_still_crash/0]).
 
 -export_type([row/0, blame/0]).
 
@@ -23,18 +24,28 @@
 -define(NEWER_MAX, 1000).
 -define(REBALANCER_IDS_MAX, 200).
 -define(EXAMPLES, 3).
+-define(FIRST_CRASH_MS, 2000).
 
 %% @doc Creates the tables. The calling process owns them.
 -spec new() -> ok.
 new() ->
     ?TABLE = ets:new(?TABLE, [named_table, public, ordered_set]),
     ?FACTS = ets:new(?FACTS, [named_table, public]),
-    true = ets:insert(?FACTS, {began, quorate_deadline:now_ms()}),
+    true = ets:insert(?FACTS, [{Key, quorate_deadline:now_ms()} || Key <- [began, settled]]),
     put_review(none).
 
 %% @doc Returns how long Quorate has been running on this node.
 -spec age_ms() -> integer().
 age_ms() -> quorate_deadline:now_ms() - ets:lookup_element(?FACTS, began, 2).
+
+%% @doc Notes that a tree has just started, so a review can't yet know whether it keeps running.
+-spec expect_crashes() -> ok.
+expect_crashes() ->
+    true = ets:insert(?FACTS, {settled, quorate_deadline:in(?FIRST_CRASH_MS)}),
+    ok.
+
+-spec may_still_crash() -> boolean().
+may_still_crash() -> quorate_deadline:left(ets:lookup_element(?FACTS, settled, 2)) > 0.
 
 %% @doc Takes from a review the workers that have this code, and whether newer states count here.
 -spec put_review({[node()], CountsNewer :: boolean()} | none) -> ok.
@@ -83,10 +94,13 @@ clear(Id) ->
     ok.
 
 -spec has(quorate:id()) -> boolean().
-has(Id) ->
+has(Id) -> reason(Id) =/= none.
+
+-spec reason(quorate:id()) -> binary() | none.
+reason(Id) ->
     case ets:lookup(?TABLE, Id) of
-        [{_, Reason, _}] -> Reason =/= none;
-        [] -> false
+        [{_, Reason, _}] -> Reason;
+        [] -> none
     end.
 
 -spec list() -> [row()].

@@ -59,7 +59,11 @@ failures(Tried) ->
     Late = [Server || {Server, timeout} <- lists:zip(Servers, Answers)],
     {Newer, Rows} = lists:partition(fun({_, Why, _}) -> quorate_start_failures:is_newer(Why) end,
                                     quorate_start_failures:list()),
-    #{code => Code, rows => Rows, newer => Newer, age_ms => AgeMs, loading => length(Late),
+    Loading = case quorate_start_failures:may_still_crash() of
+                  true -> length(Late) + 1; % stands for the trees that have just started
+                  false -> length(Late)
+              end,
+    #{code => Code, rows => Rows, newer => Newer, age_ms => AgeMs, loading => Loading,
       skipped => warning(node(), quorate_server_findings:list(skipped)),
       in_load => [Id || {Id, _, Use} <- Late, quorate_server_use:is_loading(Use)]}.
 

@@ -82,6 +82,7 @@ tell(_, none) -> ok.
 %% @doc Carries out {@link tell/2} on the worker. The texts may be untrusted.
 -spec note(quorate:id(), event()) -> ok.
 note(Id, crashed) ->
+    ok = quorate_early_crashes:child_crashed(Id),
     quorate_deployment_table:count(Id, crashes);
 note(Id, call_failed) ->
     quorate_deployment_table:count(Id, failed_calls);

@@ -23,7 +23,7 @@ all() ->
      beside_earlier_failures, failures_on_another_node_count, other_code_ends_backoffs,
      retry_takes_all, a_crash_is_named, a_tree_is_rolled_back, a_server_is_rolled_back,
      the_rebalancer_avoids_broken_code, a_silent_worker_is_no_evidence,
-     a_skipped_conversion_warns].
+     a_skipped_conversion_warns, trees_crash_after_their_start].
 
 init_per_testcase(Case, Config) -> [{context, quorate_ct:start(Case)} | Config].
 
@@ -144,6 +144,11 @@ a_skipped_conversion_warns(Config) ->
     ok = says(0, ["warning: .* lobby: code_change of room was skipped"],
               wait(Config, New, "starts")).
 
+trees_crash_after_their_start(Config) ->
+    [A, B] = cluster(Config, ["a", "b"], [{settings, #{rebalance => none}}]),
+    Broken = replace(Config, A, crashing_room, [B]),
+    ok = says(75, ["room . with crashes after its start"], wait(Config, Broken, "starts")).
+
 only_idle_servers_fail(Config) ->
     [A, B] = cluster(Config, ["a", "b"], [{settings, #{rebalance => none}}]),
     Broken = replace(Config, A, broken_cart, [B]),
@@ -254,6 +259,9 @@ modules(edited_room) -> [room(2, "{ok, 100 * N}"), cart(1, "N")];
 modules(new_cart) -> [room(1, "{ok, N}"), cart(2, "N")];
 modules(broken) -> [room(2, "error(N)"), cart(2, "error(N)")];
 modules(broken_room) -> [room(2, "error(N)"), cart(1, "N")];
+modules(crashing_room) ->
+    [{room, "-vsn(1). start_link() -> gen_server:start_link(room, resume, []). "
+            "handle_info(resume, N) -> error(N). "}, cart(1, "N")];
 modules(broken_cart) -> [room(1, "{ok, N}"), cart(2, "error(N)")];
 modules(hanging_cart) -> [room(1, "{ok, N}"), cart(2, "timer:sleep(infinity), N")];
 modules(isolated) -> [room(1, "{ok, N}"), cart(1, ?ISOLATED, "N")];
@@ -280,6 +288,7 @@ boot(Config, Name, Release) ->
 compile(Dir, {Module, Functions}) ->
     File = filename:join(Dir, lists:concat([Module, ".erl"])),
     ok = file:write_file(File, ["-module(", atom_to_list(Module), "). ", Functions,
+                                "init(resume) -> quorate_tree:after_start(resume), {ok, 0}; "
                                 "init(_) -> {ok, 0}. handle_call(get, _, N) -> {reply, N, N}; "
                                 "handle_call({set, N}, _, _) -> {reply, ok, N}.\n"]),
     {ok, _} = compile:file(File, [export_all, {outdir, Dir}]).
