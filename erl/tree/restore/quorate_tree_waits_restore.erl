@@ -98,10 +98,15 @@ awaited(_, Message) -> Message.
 %% Without the trace the timers of `init' can't be canceled, so their loops have to start over.
 unless_doubled(Items, History, #known{hints = Hints}) ->
     Kinds = quorate_tree_init_timers:of_init(History),
-    IsOfInit = fun(Term) -> lists:member(quorate_tree_init_timers:kind(unpack(Term, #{})), Kinds)
+    IsOfInit = fun(interval, {_, Message}) ->
+                       is_map_key({interval, quorate_tree_init_timers:kind(Message)},
+                                  maps:get(begun, History, #{}));
+                  (_, Message) ->
+                       lists:member(quorate_tree_init_timers:kind(Message), Kinds)
                end,
     case lists:keymember(untraced, 1, Hints) of
-        true -> [Item || {{How, _, _, Term}, _} = Item <- Items, How =/= mail, not IsOfInit(Term)];
+        true -> [Item || {{How, _, _, Term}, _} = Item <- Items, How =/= mail,
+                         not IsOfInit(How, unpack(Term, #{}))];
         false -> Items
     end.
 

@@ -5,7 +5,7 @@
 %% any other exit in the middle of a message, each timer that was due has used one of its attempts.
 -module(quorate_tree_spent).
 
--export([after_exit/3]).
+-export([after_exit/3, after_set_aside/2]).
 
 -include("../quorate_tree.hrl").
 
@@ -26,6 +26,16 @@ after_exit(How, #proc{first = #{stamps := Stamps}}, #{pending := Items} = Entry)
 after_exit(_, _, Entry) ->
     Entry.
 
+%% @doc A durable tree would take a loop of `init' whose timer is set aside for one that has ended.
+-spec after_set_aside([quorate_tree_waits_stored:item()], Entry) -> Entry
+          when Entry :: quorate_tree_value:entry().
+after_set_aside(Items, Entry) ->
+    Timers = [Item || {How, Due, _, _} = Item <- Items, How =:= mail orelse Due =/= none],
+    case {Timers, history(Entry)} of
+        {[Timer | _], #{begun := _}} -> mark(Timer, Entry);
+        _ -> Entry
+    end.
+
 %% Internals
 
 %% The likeliest comes first. A countdown stops on a later message than the saved one.
@@ -43,7 +53,10 @@ message({_, _, _, Packed}) -> decode(Packed).
 
 spend([], Now, Entry) ->
     Entry#{failed_at => Now};
-spend([{How, _, _, _} = Item | _], _, #{pending := Items} = Entry) ->
+spend([Item | _], _, #{pending := Items} = Entry) ->
+    mark(Item, Entry#{pending := lists:delete(Item, Items)}).
+
+mark({How, _, _, _} = Item, Entry) ->
     Before = history(Entry),
     Hash = quorate_tree_init_timers:hash(message(Item)),
     History = case How of
@@ -53,8 +66,7 @@ spend([{How, _, _, _} = Item | _], _, #{pending := Items} = Entry) ->
                   timeout -> Before#{timeout => fired};
                   _ -> Before#{spent => [Hash]} % so the same timer of the new `init' runs
               end,
-    Entry#{pending := lists:delete(Item, Items),
-           history => term_to_binary(History, [{minor_version, 2}])}.
+    Entry#{history => term_to_binary(History, [{minor_version, 2}])}.
 
 history(#{history := Bytes}) -> decode(Bytes);
 history(#{}) -> #{}.

@@ -253,6 +253,9 @@ resend({Path, _, #{pending := Items} = Aside}, Root) ->
                      at => max(os:system_time(millisecond), maps:get(at, Entry, 0) + 1)},
     put_entry(Path, maps:remove(is_back, Changed), Root).
 
+doubles_loop({interval, _, _, Interval}, #{pending := Items}) ->
+    Hash = fun(Packed) -> quorate_tree_init_timers:hash(element(2, term(Packed, false))) end,
+    lists:member(Hash(Interval), [Hash(Each) || {interval, _, _, Each} <- Items]);
 doubles_loop({_, _, _, Message}, #{history := History, pending := Items}) ->
     quorate_tree_init_timers:doubles_loop(term(Message, false),
                                           [term(Each, false) || {_, _, _, Each} <- Items],

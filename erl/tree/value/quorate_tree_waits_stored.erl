@@ -89,7 +89,8 @@ set_aside(#tree{wrapper = Wrapper, aside = Aside} = Tree) ->
                                [_ | _] = Items <- [crashing(Path, Entry, Counts)]]),
     Remove = fun(#proc{pid = Pid} = Proc) when is_map_key(Pid, Found) ->
                      {_, Entry, Items} = map_get(Pid, Found),
-                     Proc#proc{saved = {restore, without(Items, Entry)}};
+                     Rest = quorate_tree_spent:after_set_aside(Items, without(Items, Entry)),
+                     Proc#proc{saved = {restore, Rest}};
                 (Proc) ->
                      Proc
              end,

@@ -21,7 +21,8 @@ cases() ->
      a_room_keeps_its_members, members_in_start_arguments, a_revert_deletes_no_room,
      a_revert_deletes_no_child, a_thousand_members, calls_before_the_hook, a_flood_of_timers,
      a_message_cannot_trap_a_child, resend_doubles_no_loop, what_is_left_out_is_reported,
-     an_outdated_function, too_much_mail, a_lost_trace_is_reported, hints_of_check].
+     an_outdated_function, too_much_mail, a_lost_trace_is_reported, hints_of_check,
+     a_durable_loop_outlasts_crashes, a_debugger_doubles_no_interval].
 
 %% Mail
 
@@ -241,6 +242,46 @@ resend_doubles_no_loop(Config) -> on_node(Config, fun() ->
     ok = quorate_tree:resend(tree, all),
     ?assertEqual({[], [tick]}, {aside(), awaited()})
 end).
+
+%% The supervisor survives, so only the worker's count of crashes can stop a deployment.
+a_durable_loop_outlasts_crashes(Config) -> on_node(Config, fun() ->
+    Tick = {timer, ?HOUR, tick},
+    [begin
+         create([child(a, [First], #{tick => [{if_set, flag, {exit, bug}} | Next]})],
+                #{tree => #{durable => true}}),
+         cycle(),
+         {ok, ok} = saved(a, []),
+         ?assertNot(quorate_start_failures:has(<<"tree">>)),
+         set_flag(true),
+         expire(Saved),
+         ?awaitMatch([_], catch aside()),
+         set_flag(false),
+         ?assertEqual([Saved], awaited()),
+         ?awaitMatch(true, quorate_start_failures:has(<<"tree">>)),
+         ok = quorate_tree:resend(tree, all),
+         ?assertEqual({[], [Saved]}, {aside(), awaited()})
+     end || {First, Next, Saved} <- [{Tick, [Tick], tick}, {interval(), [], {?HOUR, tick}}]]
+end).
+
+a_debugger_doubles_no_interval(Config) -> on_node(Config, fun() ->
+    create([child(a, [interval()], #{})], #{tree => #{durable => true}}),
+    {ok, ok} = saved(a, []),
+    Tracer = member(),
+    _ = erlang:trace(new_processes, true, [call, {tracer, Tracer}]),
+    try
+        cycle(),
+        %% The interval of an untraced `init' runs unseen.
+        Unseen = [{?HOUR, tick} || {_, untraced} <- hints()],
+        ?assertEqual([{?HOUR, tick}], Unseen ++ awaited())
+    after
+        erlang:trace(new_processes, false, [all]),
+        kill(Tracer)
+    end,
+    cycle(),
+    ?assertEqual([{?HOUR, tick}], awaited())
+end).
+
+interval() -> {apply, timer, send_interval, [?HOUR, tick]}.
 
 %% Restarts the tree as if the time of a saved timer had come.
 expire(Message) ->
