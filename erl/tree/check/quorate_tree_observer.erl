@@ -193,6 +193,8 @@ note({_, _, call, {_, terminate, _}, _}, Own) ->
     Own#{terminates => true};
 note({_, _, call, {Module, Name, _}, _}, Own) when {Module, Name} =:= ?LOG_FUNCTION ->
     Own#{skips => ?LOG_FUNCTION}; % its handlers read settings and clocks, and send messages
+note({_, _, call, {pg, Name, _}, {_, {quorate_tree_subscriptions, _, _}}, _}, Own) ->
+    Own#{skips => {pg, Name}}; % Quorate itself leaves or joins the group
 note({_, _, call, {pg, leave, _}, _, _}, #{terminates := true} = Own) ->
     Own#{skips => {pg, leave}}; % that flushes nothing
 note({_, _, send, _, To, _}, #{terminates := true} = Own) ->
