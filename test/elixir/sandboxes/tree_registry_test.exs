@@ -105,6 +105,20 @@ defmodule Quorate.TreeRegistryTest do
     assert {:ok, %{hints: [%{field: [Topics]}]}} = Quorate.Tree.info("publisher")
   end
 
+  test "check/3 names a task that has already ended after its owner" do
+    start_supervised!({Registry, keys: :unique, name: @names})
+
+    work = fn ->
+      ref = Process.monitor(Task.async(Kernel, :abs, [1]).pid)
+      receive do: ({:DOWN, ^ref, _, _, _} -> :ok)
+    end
+
+    {:ok, report} =
+      Quorate.Tree.check({Room, "x"}, [durable: true], fn _ -> Room.run("x", work) end)
+
+    assert [%{type: :task, name: "Quorate.TreeRegistryTest.Room"}] = report.interrupted
+  end
+
   defp hints(exercise) do
     {:ok, report} = Quorate.Tree.check({Room, "x"}, [durable: true], fn _ -> exercise.() end)
     Enum.map(report.hints, & &1.reason)
