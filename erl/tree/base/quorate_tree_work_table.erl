@@ -8,7 +8,7 @@
 %% no table.
 -module(quorate_tree_work_table).
 
--export([new/0, event/1, remove/1]).
+-export([new/0, event/1, remove/1, is_empty/0]).
 -export([of_owner/1, running/1, owner/1, is_running/1]).
 
 -export_type([row/0]).
@@ -55,6 +55,9 @@ event(_) ->
 remove(Pid) ->
     _ = [ets:delete(?MODULE, {Owner, Pid}) || {_, Owner} <- ets:take(?MODULE, Pid)],
     ok.
+
+-spec is_empty() -> boolean().
+is_empty() -> ets:info(?MODULE, size) =:= 0.
 
 %% Anywhere
 

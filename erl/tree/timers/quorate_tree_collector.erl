@@ -217,13 +217,17 @@ handle_info({'DOWN', _, process, Pid, _}, #state{observers = Before, named = Nam
     {noreply, State#state{observers = Observers, named = maps:remove(Pid, Named),
                           muting = quorate_tree_muting:finish(Pid, State#state.muting),
                           wrappers = maps:remove(Pid, State#state.wrappers)}};
-handle_info(sweep, #state{wrappers = Wrappers, observers = Observers} = State)
-  when map_size(Wrappers) + map_size(Observers) =:= 0 ->
-    {stop, normal, State};
+%% Work may outlive the last tree, and the next owner of that tree has to find it here to end it.
 handle_info(sweep, #state{events = Events, wrappers = Wrappers, crashes = Crashes} = State) ->
-    _ = erlang:send_after(?SWEEP_MS, self(), sweep),
-    {noreply, State#state{events = maps:filtermap(fun sweep/2, Events),
-                          crashes = quorate_tree_crashes:only(Wrappers, Crashes)}};
+    case map_size(Wrappers) + map_size(State#state.observers) =:= 0
+        andalso quorate_tree_work_table:is_empty() of
+        true ->
+            {stop, normal, State};
+        false ->
+            _ = erlang:send_after(?SWEEP_MS, self(), sweep),
+            {noreply, State#state{events = maps:filtermap(fun sweep/2, Events),
+                                  crashes = quorate_tree_crashes:only(Wrappers, Crashes)}}
+    end;
 handle_info(repair, #state{trace = Trace} = State) ->
     _ = erlang:send_after(?REPAIR_MS, self(), repair),
     {noreply, repair(quorate_tree_trace:has_session(Trace), State)};

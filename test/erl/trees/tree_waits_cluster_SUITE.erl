@@ -170,10 +170,19 @@ work_on_the_old_node(Config) ->
         ok = call([], [{keep, task, {apply, 'Elixir.Task.Supervisor', async_nolink,
                                      [tasks, timer, sleep, [?HOUR]]}}]),
         #{pid := Task} = call([], {get, task}),
+        {ok, #{pid := Wrapper}} = quorate:sandbox(tree),
+        spawn(node(Task), fun() -> sweep_after(Wrapper) end),
         {ok, _} = quorate:move_sandbox(tree, hd(Workers -- [node(Task)]), ?WAIT),
         ?assertMatch({[{down, _}], false},
                      {state([]), erpc:call(node(Task), erlang, is_process_alive, [Task])})
     end).
+
+%% The periodic sweep may come between the exit of a node's last tree and its restore elsewhere.
+sweep_after(Wrapper) ->
+    Ref = monitor(process, Wrapper),
+    receive {'DOWN', Ref, _, _, _} -> ok end,
+    ok = quorate_tree_collector:catch_up(),
+    quorate_tree_collector ! sweep.
 
 backups(Config) -> backups(true, 0, Config).
 
