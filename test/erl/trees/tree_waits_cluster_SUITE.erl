@@ -166,6 +166,7 @@ end).
 work_on_the_old_node(Config) ->
     [ok = ct_elixir:load([{node, Worker}]) || Worker <- ?config(workers, Config)],
     on_workers(Config, fun(Workers) ->
+        [true = net_kernel:connect_node(Worker) || Worker <- Workers], % a restore doesn't connect
         create(child(a), #{tree => ?DURABLE}),
         ok = call([], [{keep, task, {apply, 'Elixir.Task.Supervisor', async_nolink,
                                      [tasks, timer, sleep, [?HOUR]]}}]),
