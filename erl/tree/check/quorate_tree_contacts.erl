@@ -72,8 +72,9 @@ with_handles(Type, To, Term) ->
         Handles -> [{Type, To, Handles}]
     end.
 
-%% A pid with a reference is the address for one answer.
+%% A pid with a reference is the address for one answer, as is that of a request to a member.
 handles({Pid, Ref}) when is_pid(Pid), is_reference(Ref) -> [Ref];
+handles({Pid, [[alias | Ref] | _]}) when is_pid(Pid), is_reference(Ref) -> [Ref];
 handles(Handle) when is_pid(Handle); is_reference(Handle) -> [Handle];
 handles([Head | Tail]) -> handles(Head) ++ handles(Tail);
 handles(Tuple) when is_tuple(Tuple) -> handles(tuple_to_list(Tuple));

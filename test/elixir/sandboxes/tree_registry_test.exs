@@ -93,6 +93,20 @@ defmodule Quorate.TreeRegistryTest do
     assert hints(fn -> GenServer.call(plain, :seen) end) == [:bypasses_quorate]
   end
 
+  test "check/3 doesn't take a batched request to a member for a pid that is handed out" do
+    start_supervised!({Registry, keys: :unique, name: @names})
+    create("batched", {Room, "batched"})
+    {_, pending} = :quorate_node_table.connection(hd(:quorate_node_table.members()))
+
+    call = fn ->
+      :atomics.add(pending, 1, 100)
+      Room.run("batched", :seen)
+    end
+
+    assert hints(fn -> Room.run("x", call) end) == [:calls_tree]
+    :atomics.put(pending, 1, 0)
+  end
+
   test "a duplicate registry gets a hint, unless it belongs to PubSub" do
     start_supervised!({Registry, keys: :unique, name: @names})
     start_supervised!({Registry, keys: :duplicate, name: Topics})
