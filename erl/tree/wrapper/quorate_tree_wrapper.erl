@@ -254,29 +254,32 @@ notice({hook_failed, Why}, Wrapper) ->
 
 %% Internals: effects
 
-step(Event, Wrapper) -> step(Event, quorate_deadline:now_ms(), [], Wrapper).
+step(Event, Wrapper) -> step(Event, quorate_deadline:now_ms(), queue:new(), Wrapper).
 
-%% The effects of an answer follow those that were decided before it.
+%% The effects of an answer follow those that were decided before it. Those may be the
+%% deliveries of thousands of waiting casts, so they must not be copied for each.
 step(Event, Now, Earlier, #wrapper{control = Before} = Wrapper) ->
-    case quorate_tree_control:step(Event, Now, Before) of
-        {Control, []} -> carry_out(Earlier, Now, Wrapper#wrapper{control = Control});
-        {Control, New} -> carry_out(Earlier ++ New, Now, Wrapper#wrapper{control = Control})
+    {Control, New} = quorate_tree_control:step(Event, Now, Before),
+    carry_out(lists:foldl(fun queue:in/2, Earlier, New), Now, Wrapper#wrapper{control = Control}).
+
+carry_out(Effects, Now, Wrapper) ->
+    case queue:out(Effects) of
+        {{value, Effect}, Rest} -> carry_out(Effect, Rest, Now, Wrapper);
+        {empty, _} -> Wrapper
     end.
 
-carry_out([], _, Wrapper) ->
-    Wrapper;
-carry_out([{ask, {deliver, Call, IsUpdated} = Question} | Rest], Now, Before) ->
+carry_out({ask, {deliver, Call, IsUpdated} = Question}, Rest, Now, Before) ->
     {Answer, Wrapper} = quorate_tree_calls:deliver(Call, IsUpdated, Before),
     step({answer, Question, Answer}, Now, Rest, Wrapper);
-carry_out([{ask, Question} | Rest], _, Before) ->
+carry_out({ask, Question}, Rest, _, Before) ->
     {Answer, Wrapper} = answer(Question, Before),
     step({answer, Question, Answer}, quorate_deadline:now_ms(), Rest, Wrapper);
-carry_out([{write, Ms} | Rest], Now, Wrapper) ->
+carry_out({write, Ms}, Rest, Now, Wrapper) ->
     case quorate_tree_changes:needs_write(Wrapper) of
         true -> carry_out(Rest, Now, quorate_tree_jobs:write(Ms, Wrapper));
         false -> step({written, ok}, Now, Rest, quorate_tree_changes:written(ok, Wrapper))
     end;
-carry_out([Effect | Rest], Now, Wrapper) ->
+carry_out(Effect, Rest, Now, Wrapper) ->
     carry_out(Rest, Now, effect(Effect, Wrapper)).
 
 answer({roll_back, Cause, Then}, Wrapper) ->

@@ -17,7 +17,29 @@ cases() ->
     [a_checkpoint_repeats_no_write, a_large_tree_gets_patches, waking_many_rooms,
      a_room_may_start_a_child_in_another, idle_children_cost_little, idle_siblings_are_left_alone,
      a_cast_reaches_an_idle_child, a_part_equals_the_whole, a_child_finishes_among_many,
-     shared_terms_are_refused_unencoded, members_cost_little, indexes_outlast_a_trace_session].
+     shared_terms_are_refused_unencoded, members_cost_little, indexes_outlast_a_trace_session,
+     a_burst_of_waiting_casts].
+
+%% The casts wait behind a saved call, which waits for the snapshot of the call before it.
+a_burst_of_waiting_casts(Config) -> on_node(Config, fun() ->
+    Wrapper = create({ct_plant, start_link, [{via, quorate_tree, tree}, 0]},
+                     #{tree => #{save_calls => true}}),
+    Relay = quorate_tree:whereis_name(tree),
+    [Few, Many] = [burst(Count, Relay, Wrapper) div Count || Count <- [2000, 20000]],
+    ?assert(Many < 1.5 * Few, {Few, Many})
+end).
+
+burst(Count, Relay, Wrapper) ->
+    Wait = ct_trees:barrier(),
+    _ = gen_server:send_request(Relay, fun(_) -> self() ! fun(_) -> Wait(), 0 end, 0 end),
+    Root = ct_trees:reached(),
+    {_, Before} = process_info(Wrapper, reductions),
+    _ = gen_server:send_request(Relay, get),
+    [gen_server:cast(Relay, fun(N) -> N + 1 end) || _ <- lists:seq(1, Count)],
+    [?awaitMatch({_, 0}, process_info(Pid, message_queue_len)) || Pid <- [Relay, Wrapper]],
+    Root ! go,
+    ?assertEqual(Count, gen_server:call(Relay, get, 60000)),
+    element(2, process_info(Wrapper, reductions)) - Before.
 
 %% From OTP 27 on, the collector ends its session soon after the last tree has fallen asleep.
 indexes_outlast_a_trace_session(Config) -> on_node(Config, fun() ->
