@@ -55,12 +55,13 @@ awaits_init(Root) ->
                         <- work(Items)].
 
 %% @doc Other nodes call this. The pids of an old state may be in use again, so it kills only work
-%% whose owner has exited.
+%% whose owner has exited, or is on a node that doesn't answer.
 -spec kill([pid()], Vm :: integer()) -> ok.
 kill(Pids, Vm) ->
-    Orphans = [Pid || Vm =:= quorate_tree_runtime:vm(), Pid <- Pids,
-                      Owner <- [quorate_tree_work_table:owner(Pid)], is_pid(Owner),
-                      not is_process_alive(Owner)],
+    IsOwnerHere = Vm =:= quorate_tree_runtime:vm(),
+    ByOwner = maps:groups_from_list(fun(Pid) -> owner(Pid, IsOwnerHere) end, Pids),
+    Orphans = [Pid || {Owner, Work} <- maps:to_list(ByOwner), is_pid(Owner),
+                      quorate_name_client:life(Owner) =/= alive, Pid <- Work],
     Until = quorate_deadline:in(?KILL_MS),
     lists:foreach(fun(Pid) ->
                           Ref = erlang:monitor(process, Pid),
@@ -146,13 +147,30 @@ rewrite(Replace, Entry) ->
 
 is_awaited(#{monitors := Monitors, is_linked := IsLinked}) -> IsLinked orelse Monitors =/= [].
 
+%% The trace doesn't show a task that another node has started here.
+owner(Pid, true) ->
+    quorate_tree_work_table:owner(Pid);
+owner(Pid, false) ->
+    case quorate_tree_runtime:callers(Pid) of
+        [Caller | _] when node(Caller) =/= node() -> Caller;
+        _ -> none
+    end.
+
 %% A restore must not wait to connect to a node that is probably lost.
 kill_at({Node, Vm}, Pids) when Node =:= node() ->
     kill(Pids, Vm);
 kill_at({Node, Vm}, Pids) ->
-    try lists:member(Node, nodes(connected))
+    try (lists:member(Node, nodes(connected)) orelse is_up(Node))
             andalso quorate_remote:erpc(Node, ?MODULE, kill, [Pids, Vm], ?KILL_MS)
     catch error:_ -> ok
+    end.
+
+is_up(Node) ->
+    case quorate_client:repeatable(quorate, workers, [], ?KILL_MS) of
+        Workers when is_list(Workers) ->
+            lists:member(Node, [Name || #{name := Name, up := true} <- Workers]);
+        _ ->
+            false
     end.
 
 dead(Pid) when is_pid(Pid) -> quorate_tree_handles:new_dead_pid();

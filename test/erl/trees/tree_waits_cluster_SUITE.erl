@@ -31,7 +31,7 @@ groups() ->
      {restores, [], [a_restored_sleeper_counts_its_time_once, backups]},
      {holds, [], [restores_hold_overdue_timers]},
      {takeovers, [], [a_takeover]},
-     {durable, [], [work_on_the_old_node, a_durable_tree, durable_backups]},
+     {durable, [], [work_on_the_old_node, work_on_another_node, a_durable_tree, durable_backups]},
      {durable_takeovers, [], [a_durable_takeover]},
      {finished_takeovers, [], [a_takeover_of_a_finished_tree]}].
 
@@ -165,18 +165,36 @@ end).
 %% A task of the application's own supervisor outlives the move, and must not overlap its retry.
 work_on_the_old_node(Config) ->
     [ok = ct_elixir:load([{node, Worker}]) || Worker <- ?config(workers, Config)],
-    on_workers(Config, fun(Workers) ->
-        [true = net_kernel:connect_node(Worker) || Worker <- Workers], % a restore doesn't connect
+    on_workers(Config, fun([Here, Other]) ->
         create(child(a), #{tree => ?DURABLE}),
+        {ok, _} = quorate:move_sandbox(tree, Here, ?WAIT),
         ok = call([], [{keep, task, {apply, 'Elixir.Task.Supervisor', async_nolink,
                                      [tasks, timer, sleep, [?HOUR]]}}]),
         #{pid := Task} = call([], {get, task}),
         {ok, #{pid := Wrapper}} = quorate:sandbox(tree),
-        spawn(node(Task), fun() -> sweep_after(Wrapper) end),
-        {ok, _} = quorate:move_sandbox(tree, hd(Workers -- [node(Task)]), ?WAIT),
-        ?assertMatch({[{down, _}], false},
-                     {state([]), erpc:call(node(Task), erlang, is_process_alive, [Task])})
+        spawn(fun() -> sweep_after(Wrapper) end),
+        _ = erlang:disconnect_node(Other),
+        assert_move_kills(Task, Other)
     end).
+
+work_on_another_node(Config) ->
+    [ok = ct_elixir:load([{node, Worker}]) || Worker <- ?config(workers, Config)],
+    on_workers(Config, fun([Here, Other]) ->
+        create(child(a), #{tree => ?DURABLE}),
+        {ok, _} = quorate:move_sandbox(tree, Here, ?WAIT),
+        ok = call([], [{keep, task, {apply, 'Elixir.Task.Supervisor', async_nolink,
+                                     [{tasks, Other}, timer, sleep, [?HOUR]]}}]),
+        #{pid := Task} = call([], {get, task}),
+        %% As after the restore of a backup, while the original tree still runs.
+        ok = erpc:call(Other, quorate_tree_interrupted, kill, [[Task], quorate_tree_runtime:vm()]),
+        ?assert(erpc:call(Other, erlang, is_process_alive, [Task])),
+        assert_move_kills(Task, Other)
+    end).
+
+assert_move_kills(Task, To) ->
+    {ok, _} = quorate:move_sandbox(tree, To, ?WAIT),
+    ?assertMatch([{down, _}], state([])),
+    ?assertNot(erpc:call(node(Task), erlang, is_process_alive, [Task])).
 
 %% The periodic sweep may come between the exit of a node's last tree and its restore elsewhere.
 sweep_after(Wrapper) ->
