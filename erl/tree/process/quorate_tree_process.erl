@@ -14,7 +14,7 @@
                    made := [{term(), quorate_tree_terms:place(), quorate_tree_terms:type()}],
                    shape := quorate_tree_code:shape(), records := quorate_tree_code:records(),
                    hash := integer(), children := [pid()], after_start := boolean(),
-                   hooked := Nanoseconds :: integer(), ports := [port()],
+                   hooked := Nanoseconds :: integer(), returned := integer(), ports := [port()],
                    tables => [{table_key(), ets:tid()}], state_name => term(),
                    timeouts => quorate_tree_otp:timeouts()}.
 %% `body' is a map with `state', and possibly `dictionary', `links', `monitors', `trap_exit',
@@ -258,7 +258,7 @@ own(Wrapper, State) ->
 examine(Wrapper, Behaviour, Given) ->
     Attach = fun(Pid) -> attach(Pid, Wrapper) end,
     Stamps = quorate_tree_hook:start(Wrapper, Attach, Given),
-    Timers = quorate_tree_waits_read:first(Wrapper),
+    {Timers, Returned} = quorate_tree_waits_read:first(Wrapper),
     {Links, Monitors} = ties(),
     {State, Others, Ties} =
         case quorate_tree_otp:own_supervisor(Given) of
@@ -277,7 +277,7 @@ examine(Wrapper, Behaviour, Given) ->
               children => Children, shape => quorate_tree_code:shape(Behaviour, State),
               records => quorate_tree_code:records(Behaviour, State),
               after_start => quorate_tree_after_start:is_waiting(),
-              hooked => erlang:monotonic_time(nanosecond),
+              hooked => erlang:monotonic_time(nanosecond), returned => Returned,
               ports => lists:filter(fun erlang:is_port/1, Links),
               hash => erlang:phash2(quorate_tree_terms:mask(State))},
     #own{first = case Behaviour of

@@ -34,7 +34,7 @@
 -define(UNCHECKED_MAX, 1000).
 
 %% @doc Takes all that the process has begun so far for the work of `init'. Returns those timers.
--spec first(Wrapper :: pid()) -> [reference()].
+-spec first(Wrapper :: pid()) -> {[reference()], InitReturned :: integer()}.
 first(Wrapper) ->
     ok = quorate_tree_collector:tell({server, Wrapper}),
     {Generation, #events{waits = Seen} = Events} = take_if_followed(),
@@ -49,13 +49,13 @@ first(Wrapper) ->
             || Message <- quorate_tree_timeout:first(Events#events.loop)],
     History = quorate_tree_init_timers:new(Due, Events#events.history),
     _ = Due =/= [] andalso put(?CAUSE, {none, quorate_tree_init_timers:of_init(History)}),
+    Returned = min(Now, Events#events.started),
     ok = keep(#known{wrapper = Wrapper, generation = Generation, waits = Waits, started = Now,
-                     ended = Events#events.ended, history = History,
+                     ended = Events#events.ended, history = History, returned = Returned,
                      begun = quorate_tree_init_waits:new(Waits), hooked = Now,
-                     returned = min(Now, Events#events.started),
                      older = [Events#events.older] -- [none],
                      is_unseeded = Events#events.generator =:= unseeded}),
-    maps:keys(Timers).
+    {maps:keys(Timers), Returned}.
 
 %% @doc Called by the hook.
 -spec event(quorate_tree_otp:message() | other) -> ok.

@@ -95,10 +95,9 @@ without_states(#proc{pid = Pid, kind = Kind, module = Module, rule = Rule, first
 
 %% @doc Lists the running tasks and spawned processes that a server has started after its `init'.
 -spec work(#proc{}) -> [quorate_tree_work_table:row()].
-work(#proc{kind = server, pid = Server, rule = Rule, first = #{hooked := Since}})
-  when Rule =/= fresh ->
-    [Row || {Pid, Began, _} = Row <- quorate_tree_work_table:running(Server), Began > Since,
-            not quorate_tree_work:holds_data(Pid)];
+work(#proc{kind = server, pid = Server, rule = Rule, first = #{}} = Proc) when Rule =/= fresh ->
+    [Row || {Pid, Began, Function} = Row <- quorate_tree_work_table:running(Server),
+            Began > end_of_init(Function, Proc), not quorate_tree_work:holds_data(Pid)];
 work(_) ->
     [].
 
@@ -112,6 +111,11 @@ has_exited_on_signal(_, _, _) ->
     false.
 
 %% Internals
+
+%% Whoever starts a child can reach it before the hook. A plain process of that time is more likely
+%% a lasting loop of `handle_continue' than work.
+end_of_init(task, #proc{origin = request, first = #{returned := At}}) -> At;
+end_of_init(_, #proc{first = #{hooked := At}}) -> At.
 
 list(Path, #proc{children = Children} = Proc, Rest) ->
     [{Path, Proc} | list_children(Path, maps:to_list(Children), Rest)].

@@ -21,7 +21,8 @@ cases() ->
      a_new_release, timeouts_of_init, a_stop_on_a_timer, what_keeps_it_awake, after_start,
      after_start_of_a_new_child, many_members, each_way_to_spawn, check_sees_work,
      an_unlinked_task, after_a_failed_signal, a_task_of_init, what_init_makes_anew,
-     a_handover_awaits_a_prompt_reply, work_outlives_its_owner, results_are_awaited].
+     a_handover_awaits_a_prompt_reply, work_outlives_its_owner, results_are_awaited,
+     a_task_of_the_first_message].
 
 on_node(Config, Fun) ->
     ok = ct_elixir:load(Config),
@@ -334,6 +335,19 @@ results_are_awaited(Config) ->
         [ct_trees:reached() ! go || _ <- [a, c]],
         ok = gen_server:stop(Service),
         ?awaitMatch([], info(awake))
+    end).
+
+%% The caller of `start_child' often reaches the child before the hook does. This message always
+%% does.
+a_task_of_the_first_message(Config) ->
+    on_node(Config, fun() ->
+        create([ct_plant:dynamic(pool, transient)]),
+        Start = fun(Init) -> {ok, _} = supervisor:start_child(pool, [Init]) end,
+        Task = fun(_) -> {ok, _} = 'Elixir.Task':start_link(?MODULE, forever, []), 0 end,
+        Start(fun() -> Task(0) end),
+        ?assertEqual([], info(awake)),
+        Start(fun() -> self() ! Task, 0 end),
+        ?awaitMatch([work], reasons(info(awake)))
     end).
 
 %% Rule 4
