@@ -35,7 +35,7 @@
                  | idle | {mailbox, Length :: non_neg_integer()} | {firing, Key :: binary()}
                  | {outbox, outbox_request()}
                  | {time, quorate_clock:kind(), UnixMs :: integer()}
-                 | {tree, changed | crashed | call_failed | root_exited
+                 | {tree, changed | crashed | call_failed | root_exited | message_set_aside
                           | {code_change_skipped, binary()}
                           | {has_work, boolean()}
                           | {binary(), binary(), binary(), quorate_node_table:wake()}}
@@ -156,7 +156,8 @@ is_message({tree, {NotCarried, SetAside, LeftOut, Wake}}, _) ->
                  orelse is_integer(Wake) andalso Wake > 0 andalso Wake < 1 bsl 62);
 is_message({tree, {code_change_skipped, Text}}, _) -> ?IS_NAME(Text);
 is_message({tree, {has_work, HasWork}}, _) -> is_boolean(HasWork);
-is_message({tree, Event}, _) -> lists:member(Event, [crashed, call_failed, root_exited, changed]);
+is_message({tree, Event}, _) ->
+    lists:member(Event, [crashed, call_failed, root_exited, changed, message_set_aside]);
 is_message({firing, Key}, _) -> is_binary(Key);
 is_message({failed, Kind}, _) -> lists:member(Kind, [failed_calls, failed_checkpoints, no_code]);
 %% Names the keys, so that their atoms exist before such a frame is decoded.

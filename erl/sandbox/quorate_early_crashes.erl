@@ -3,9 +3,12 @@
 %% @doc Counts the crashes of a tree just after it has got its saved state on this node. Its timers
 %% and the messages of `after_start' meet the code only then, so repeated crashes count as a failed
 %% start (quorate_start_failures). That failure ends once the tree has stayed for a minute.
+%%
+%% Sound code has crashes too, such as of tasks or on bad requests. So a tree that isn't durable
+%% fails only once its root or its sandbox gives up, or a message is set aside.
 -module(quorate_early_crashes).
 
--export([child_crashed/1, started/2, crashed/2, gave_up/2, timeout/2]).
+-export([tell/2, started/2, crashed/2, gave_up/2, timeout/2]).
 
 -export_type([watch/0]).
 
@@ -23,10 +26,10 @@
 -define(FAILURE_MS, 60000).
 
 %% @doc Called by the tree. The other functions run in the process of its sandbox.
--spec child_crashed(quorate:id()) -> ok.
-child_crashed(Id) ->
+-spec tell(quorate:id(), child_crashed | message_set_aside) -> ok.
+tell(Id, Event) ->
     case quorate_node_table:sandbox(Id) of
-        {ok, Sandbox, _} -> gen_server:cast(Sandbox, child_crashed);
+        {ok, Sandbox, _} -> gen_server:cast(Sandbox, {?MODULE, Event});
         error -> ok
     end.
 
@@ -63,11 +66,13 @@ count(_, _, none) ->
 count(_, Reason, Watch) when Reason =:= normal; Reason =:= killed;
                              element(1, Reason) =:= quorate_halt ->
     Watch;
-count(More, _, #watch{id = Id, blame = Blame, crashes = Before, until = Until} = Watch) ->
+count(More, Reason, #watch{id = Id, blame = Blame, crashes = Before, until = Until} = Watch) ->
+    HasGivenUp = More =:= ?CRASHES orelse Reason =:= shutdown orelse Reason =:= message_set_aside,
+    MayFail = HasGivenUp orelse quorate_node_table:flag(Id, is_durable),
     case quorate_deadline:left(Until) of
         0 ->
             Watch;
-        _ when Before + More < ?CRASHES ->
+        _ when Before + More < ?CRASHES; not MayFail ->
             ok = quorate_start_failures:expect_crashes(),
             Watch#watch{crashes = Before + More};
         _ ->

@@ -209,8 +209,8 @@ handle_cast({change_spec, Spec}, State) ->
         {ok, Child} -> quorate_sandbox_stop:change_child(Child, State);
         {error, Reason} -> {noreply, complain({options, [Reason]}, State)}
     end;
-handle_cast(child_crashed, #state{early = Early} = State) ->
-    {noreply, State#state{early = quorate_early_crashes:crashed(child, Early)}};
+handle_cast({quorate_early_crashes, Event}, #state{early = Early} = State) ->
+    {noreply, State#state{early = quorate_early_crashes:crashed(Event, Early)}};
 handle_cast({halt, Why}, State) ->
     failed({quorate_halt, Why}, State);
 handle_cast({stop, restore}, State) ->

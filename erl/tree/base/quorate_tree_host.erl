@@ -13,7 +13,7 @@
 
 -type host() :: {worker | inside, quorate:id()} | none.
 -type event() :: crashed | call_failed | root_exited | {code_change_skipped, binary()}
-               | changed | {has_work, boolean()} | quorate_tree_report:summary().
+               | changed | message_set_aside | {has_work, boolean()} | quorate_tree_report:summary().
 
 -spec new(quorate:id()) -> host().
 new(Id) ->
@@ -82,8 +82,10 @@ tell(_, none) -> ok.
 %% @doc Carries out {@link tell/2} on the worker. The texts may be untrusted.
 -spec note(quorate:id(), event()) -> ok.
 note(Id, crashed) ->
-    ok = quorate_early_crashes:child_crashed(Id),
+    ok = quorate_early_crashes:tell(Id, child_crashed),
     quorate_deployment_table:count(Id, crashes);
+note(Id, message_set_aside) ->
+    quorate_early_crashes:tell(Id, message_set_aside);
 note(Id, call_failed) ->
     quorate_deployment_table:count(Id, failed_calls);
 note(Id, {code_change_skipped, Text}) ->

@@ -96,6 +96,7 @@ set_aside(#tree{wrapper = Wrapper, aside = Aside} = Tree) ->
              end,
     New = [{Path, message, (maps:with([module, name, hash], Entry))#{pending => Items}}
            || {Path, Entry, Items} <- maps:values(Found)],
+    _ = New =:= [] orelse quorate_tree_host:tell(message_set_aside, quorate_tree_host:own()),
     quorate_tree_walk:map(Remove, Tree#tree{aside = New ++ Aside, crashes = Stored}).
 
 %% @doc Prepares the restore of a process.

@@ -19,7 +19,8 @@ cases() ->
      what_was_removed_stays_removed, changes_without_a_message, an_adapter_reads_counters,
      casts_after_a_slow_handler, a_hung_child_is_named_and_reset,
      a_rollback_ends_plain_calls_to_the_root, a_caller_gets_the_reason_of_its_crash,
-     check_finds_outside_tables].
+     check_finds_outside_tables,
+     survived_crashes_fail_no_start, lasting_crashes_fail_a_start].
 
 %% Children that depend on each other
 
@@ -127,6 +128,41 @@ changes_without_a_message(Config) -> on_node(Config, fun() ->
                                 {hits, fun() -> counters:add(Hits, 1, 1) end},
                                 {events, fun() -> gen_event:add_handler(events, ct_plant, 0) end}]]
 end).
+
+%% Otherwise a few bad requests would make `wait --for starts' fail a sound release.
+survived_crashes_fail_no_start(Config) -> on_node(Config, fun() ->
+    [begin
+         ok = start_restored(Spec, true),
+         ok = crash_thrice(Child),
+         {ok, Sandbox, _} = quorate_node_table:sandbox(<<"tree">>),
+         _ = sys:get_state(Sandbox),
+         ?assertEqual([], quorate_start_failures:list())
+     end || {Spec, Child} <- [{[server(a, 0)], a}, {server(a, 0), []}]]
+end).
+
+lasting_crashes_fail_a_start(Config) -> on_node(Config, fun() ->
+    Timer = fun(_) -> erlang:send_after(1500, self(), fun(_) -> exit(bug) end) end,
+    Poison = fun(Child) -> {ok, ok} = saved(Child, Timer) end,
+    [begin
+         ok = start_restored(Spec, Tree),
+         _ = Crash(a),
+         ?awaitMatch([{_, <<"crashes after its start">>, own}], quorate_start_failures:list())
+     end || {Spec, Tree, Crash} <-
+                [{[server(a, 0)], true, Poison},
+                 {ct_plant:tree([server(a, 0)], #{intensity => 0}), true, fun crash_thrice/1},
+                 {[server(a, 0)], #{durable => true}, fun crash_thrice/1}]]
+end).
+
+start_restored(Spec, Tree) ->
+    create(Spec, #{tree => Tree}),
+    {ok, _} = ct_trees:cycle(),
+    quorate_start_failures:clear(<<"tree">>).
+
+crash_thrice(Child) ->
+    lists:foreach(fun(_) ->
+        {error, {ended, _}} = quorate:call({tree, Child}, fun(_) -> exit(bug) end, 30000),
+        ?awaitMatch({ok, 0}, quorate:call({tree, Child}, get))
+    end, [1, 2, 3]).
 
 an_adapter_reads_counters(Config) -> on_node(Config, fun() ->
     create([server(hits, fun() -> counters:new(1, []) end)],
