@@ -6,8 +6,7 @@ set -eu
 # shellcheck source-path=SCRIPTDIR source=lib/common.sh
 . "$(dirname "$0")/lib/common.sh"
 begin "$@"
-COMPAT_ELIXIR_EBIN=$(elixir -e 'IO.write(:code.lib_dir(:elixir))')/ebin
-export COMPAT_ELIXIR_EBIN
 drive compat_api compat_shape compat_exports compat_moves compat_features compat_functions \
     compat_cart compat_server compat_shop compat_telemetry telemetry compat_outbox compat_work \
-    compat_counter compat_jobs compat_workflow compat_order compat_tree compat_trees compat_room
+    compat_counter compat_jobs compat_workflow compat_order compat_tree compat_trees compat_room \
+    compat_durable

@@ -10,7 +10,8 @@
 main() ->
     All = ["single", "killed", "snapshot", "trio", "grown", "embedded", "tables", "restarted",
            "restarted3", "carryover", "adoption", "trees", "records", "rooms", "rooms_postgres",
-           "durable", "children" | compat_write_servers:names() ++ compat_write_jobs:names()],
+           "durable", "children", "tree_parts"
+           | compat_write_servers:names() ++ compat_write_jobs:names()],
     Only = string:lexemes(os:getenv("COMPAT_ONLY", string:join(All, " ")), " "),
     compat:run("make-fixtures", fun() ->
         _ = [begin
@@ -250,6 +251,9 @@ fixture("durable") ->
 
 fixture("children") ->
     compat_write_rooms:children();
+
+fixture("tree_parts") ->
+    compat_write_rooms:tree_parts();
 
 fixture("rooms") ->
     compat_write_rooms:on_members();
