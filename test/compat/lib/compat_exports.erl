@@ -12,7 +12,7 @@
                    "Elixir.Quorate.Generated", "Elixir.Quorate.Case.Finisher",
                    "Elixir.Quorate.Manual", "Elixir.Quorate.Projection.Row",
                    "Elixir.Quorate.Case.Imports", "Elixir.Quorate.Projection.Text",
-                   "Elixir.Quorate.Ecto.Table"]).
+                   "Elixir.Quorate.Ecto.Table", "Elixir.Quorate.Case.Trees"]).
 %% Only the code that our own macros generate calls these.
 -define(GENERATED_CALLS, [<<"function Elixir.Quorate.Case:__set_up__/2">>,
                           <<"function Elixir.Quorate.Case:__isolate__/3">>,
@@ -20,7 +20,9 @@
                           <<"function Elixir.Quorate.Explore:MACRO-__before_compile__/2">>,
                           <<"function Elixir.Quorate.Server:MACRO-__before_compile__/2">>]).
 -define(PRIVATE, [<<"function quorate_checkpoint:read_wrapper/2">>,
-                  <<"function quorate_tree:describe/2">>]).
+                  <<"function quorate_tree:describe/2">>,
+                  <<"function Elixir.Quorate.Tree.Registry:__prefix__/1">>,
+                  <<"function Elixir.Quorate.Tree.Registry:__sandbox_id__/2">>]).
 
 check() ->
     Now = found(),

@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% The functions for trees, in Erlang and Elixir: a part of compat_api.
 -module(compat_trees).
--export([answers/0, open_room/0, configured_rules/0]).
+-export([answers/0, open_room/0, configured_rules/0, local_key/0]).
 
 -define(ID, <<"tree">>).
 -define(ROOM, <<"room">>).
@@ -11,7 +11,7 @@
 answers() ->
     ok = compat:start_elixir(),
     answers(quorate, quorate_tree) ++ answers('Elixir.Quorate', 'Elixir.Quorate.Tree')
-        ++ room() ++ registry().
+        ++ room() ++ registry() ++ durable() ++ supervised().
 
 %% Starts a tree with a timer, a monitor, and a timer that is left out.
 -spec open_room() -> ok.
@@ -26,6 +26,14 @@ open_room() ->
 configured_rules() ->
     {ok, #{children := Children}} = quorate_tree:check(?SPEC, true, fun(_) -> ok end),
     [Path || #{path := Path, status := fresh} <- Children].
+
+%% On a worker with the setting `local_keys': the answer of a process outside of any tree.
+-spec local_key() -> term().
+local_key() ->
+    {ok, Pid} = compat_room:start_link(?ROOM),
+    Answer = compat_room:call(?ROOM, {get, score}),
+    ok = gen_server:stop(Pid),
+    Answer.
 
 answers(Quorate, Tree) ->
     Saved = [{save, true}, {timeout, 30000}],
@@ -77,6 +85,41 @@ registry() ->
                          {gen_server, call, [Name, {get, received}, 30000], " by a tree's key"}]),
     ok = quorate:stop_sandbox(Id),
     ok = gen_server:stop(Pid),
+    Answers.
+
+durable() ->
+    Id = <<"durable">>,
+    Start = {compat_durable, start_link, [Id]},
+    Durable = #{durable => true},
+    Checked = quorate_tree:check(Start, Durable, fun(_) -> compat_room:call(Id, monitor) end),
+    {ok, _} = quorate:create_sandbox(Id, Start, #{tree => Durable}),
+    ok = compat_room:call(Id, join),
+    Answers = lists:map(fun answer/1,
+                        [{quorate_tree, info, [Id], " of a durable tree"},
+                         {quorate, change_sandbox, [Id, #{tree => #{carry => state}}],
+                          " that contradicts durable"},
+                         {quorate_tree, after_start, [started], ""},
+                         {'Elixir.Quorate.Tree', after_start, [started], ""}]),
+    ok = quorate:stop_sandbox(Id),
+    [{"quorate_tree:check/3 with work", compat_shape:loosen([hints, warnings], Checked)} | Answers].
+
+supervised() ->
+    {Registry, Supervisor} = {'Elixir.Quorate.Tree.Registry', 'Elixir.Quorate.Supervisor'},
+    {ok, Names} = Registry:start_link([{keys, unique}, {name, games}, {prefix, <<"game:">>}]),
+    {ok, Pid} = Supervisor:start_link([{name, lobby}, {registry, games},
+                                       {key, fun({via, _, {_, Key}}) -> Key end}]),
+    Start = {gen_server, start_link, [{via, Registry, {games, 7}}, compat_room, [], []]},
+    Spec = #{id => ignored, start => Start},
+    Answers = [answer({Module, Function, [lobby | Arguments], " with a registry" ++ Label})
+               || {Module, Function, Arguments, Label} <-
+                      [{Supervisor, start_child, [Spec], ""},
+                       {Supervisor, start_child, [Spec], ", again"},
+                       {Supervisor, which_children, [], ""},
+                       {Supervisor, count_children, [], ""},
+                       {Supervisor, child_ids, [], ""},
+                       {quorate_supervisor, child_ids, [], ""},
+                       {Supervisor, terminate_child, [<<"7">>], ""}]],
+    lists:foreach(fun gen_server:stop/1, [Pid, Names]),
     Answers.
 
 answer({Module, Function, Arguments, Label}) ->
