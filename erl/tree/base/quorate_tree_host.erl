@@ -13,7 +13,8 @@
 
 -type host() :: {worker | inside, quorate:id()} | none.
 -type event() :: crashed | call_failed | root_exited | {code_change_skipped, binary()}
-               | changed | message_set_aside | {has_work, boolean()} | quorate_tree_report:summary().
+               | changed | message_set_aside | {has_work, boolean()}
+               | quorate_tree_report:summary().
 
 -spec new(quorate:id()) -> host().
 new(Id) ->
