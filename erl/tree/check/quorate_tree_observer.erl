@@ -189,6 +189,10 @@ note({_, _, call, {ets, _, _}, Table, _}, Own) when is_atom(Table); is_reference
         true -> add(tables, Table, add(early_tables, Table, Own));
         false -> add(tables, Table, Own)
     end;
+%% A test often has no subscriber, so no message shows this broadcast.
+note({_, _, call, {'Elixir.Registry', dispatch, _}, Registry, _}, Own)
+  when is_atom(Registry), not is_map_key(restored, Own) ->
+    add(early_sends, whereis(Registry), Own);
 note({_, _, call, {_, terminate, _}, _}, Own) ->
     Own#{terminates => true};
 note({_, _, call, {Module, Name, _}, _}, Own) when {Module, Name} =:= ?LOG_FUNCTION ->

@@ -26,6 +26,7 @@ register_name(Given, Pid) ->
     case Place =:= own orelse surroundings() =:= check
         orelse quorate_tree_local_keys:may_register() of
         true ->
+            ok = quorate_tree_overdue:registering(Pid),
             quorate_tree_name_table:register(Name, Pid);
         false ->
             error({outside_its_tree, Given,

@@ -5,12 +5,29 @@
 %% A message doesn't show its sender, so the sends of these turns are traced.
 -module(quorate_tree_early_mail).
 
--export([freeze/3]).
+-export([overdue/2, freeze/3]).
 
 -include("../quorate_tree.hrl").
 
 %% All that these turns change is overwritten.
 -define(TURNS_MS, 2000).
+%% `init' may round the time left down to whole seconds.
+-define(ROUNDED_MS, 1000).
+
+%% @doc Returns the messages for quorate_tree_overdue: those of the root's saved timers that are
+%% due, if `init' sets such a timer, and it is not a loop.
+-spec overdue(quorate_tree_value:value(), quorate_tree_spec:options()) -> [term()].
+overdue({?TAG, _, #{root := #{pending := Items, body := _} = Root}},
+        #{durable := true} = Options) ->
+    Soon = os:system_time(millisecond) + ?ROUNDED_MS,
+    Due = [Packed || {How, At, _, Packed} <- Items,
+                     How =:= mail orelse (How =:= send_after andalso At =< Soon)],
+    case Due =/= [] andalso is_restored(Root, Options) andalso is_plain(Root) of
+        true -> deadlines(Due, quorate_tree_waits_stored:history(Root));
+        false -> []
+    end;
+overdue(_, _) ->
+    [].
 
 %% @doc Also returns for each process the hashes of the messages that the saved mail replaces.
 -spec freeze([#proc{}], #tree{}, quorate_deadline:deadline()) ->
@@ -34,6 +51,25 @@ freeze(Procs, #tree{options = Options}, Until) ->
     {Freeze, maps:map(fun(_, Sends) -> maps:from_list(Sends) end, ByPid)}.
 
 %% Internals
+
+is_restored(#{module := Module}, Options) ->
+    Rule = quorate_tree_rules:rule(root, Module, carry, Options),
+    is_atom(Rule) andalso Rule =/= fresh andalso maps:get(resets, Options, []) =:= [].
+
+%% The first round of a loop looks like a deadline, and may make a process or port that the restore
+%% needs.
+is_plain(#{body := Body} = Entry) ->
+    Made = [Handle || {Handle, {made, _, _}} <- maps:to_list(quorate_tree_handles:names_in(Body))],
+    maps:get(children, Entry, #{}) =:= #{}
+        andalso lists:all(fun erlang:is_function/1,
+                          Made -- quorate_tree_waits_stored:references(Entry)).
+
+deadlines(Due, #{init := OfInit} = History) ->
+    [Message || Packed <- Due, Message <- [quorate_tree_handles:unpack(Packed, #{})],
+                Kind <- [quorate_tree_init_timers:kind(Message)], lists:keymember(Kind, 1, OfInit),
+                not quorate_tree_init_timers:is_loop(Kind, History)];
+deadlines(_, _) ->
+    [].
 
 ask(Procs, Fun, Until) ->
     Pids = [Pid || #proc{pid = Pid} <- Procs],

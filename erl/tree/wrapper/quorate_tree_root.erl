@@ -125,7 +125,8 @@ call_start(#wrapper{start = {Module, Function, Args}, options = Options}) ->
 
 start(Stored, Empty, Wrapper) ->
     ok = quorate_tree_restore:mute(Wrapper#wrapper.saved, Wrapper#wrapper.options),
-    try call_start(Wrapper) of
+    Overdue = quorate_tree_early_mail:overdue(Wrapper#wrapper.saved, Wrapper#wrapper.options),
+    try quorate_tree_overdue:during(Overdue, fun() -> call_start(Wrapper) end) of
         {ok, Root} when node(Root) =:= node() -> restore(Root, Stored, Empty, Wrapper);
         {ok, Root, _} when node(Root) =:= node() -> restore(Root, Stored, Empty, Wrapper);
         {error, Reason} -> {error, Reason};
@@ -153,7 +154,8 @@ restore(Root, Stored, Empty, Wrapper) ->
           when Why =:= no_answer; Why =:= {start_child, timeout} ->
             logger:warning("quorate: the start of tree ~ts has timed out at child ~ts; its saved "
                            "state is intact, and the start is repeated. If it keeps timing out, "
-                           "look for an overloaded node or a child that blocks",
+                           "look for an overloaded node or a child that blocks. Move long work "
+                           "from handle_continue to a task, on the message of after_start",
                            [quorate_tree_host:name(Wrapper#wrapper.host), quorate_log:text(Path)]),
             Error;
         {error, {cannot_restore, _, _}} = Error ->

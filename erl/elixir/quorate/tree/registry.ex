@@ -184,6 +184,7 @@ defmodule Quorate.Tree.Registry do
   def register_name(name, pid) do
     {registry, key} = {elem(name, 0), elem(name, 1)}
     own!(place(registry, key), registry, key)
+    :ok = :quorate_tree_overdue.registering(pid)
     Registry.register_name(name, pid)
   end
 
