@@ -351,7 +351,7 @@ with_waits(Rule, Mode, #own{ties = {_, Monitors}} = Own, #{tables := Tables} = R
                    quorate_tree_waits_read:with_used(Terms, Public, Waits)
            end,
     case is_tuple(Rule) orelse Own#own.is_supervisor of
-        true -> _ = Read(unused), Reading;
+        true -> maps:merge(Reading, maps:with([drops_waits], Read(unused)));
         false -> Reading#{waits => Read(Mode)}
     end.
 

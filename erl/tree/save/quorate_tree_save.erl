@@ -134,6 +134,13 @@ with_gap(Problems, #proc{reading = #{waits := #{hints := Hints}}}) ->
 with_gap(Problems, _) ->
     Problems.
 
+%% A server that uses `after_start' can begin its waits again.
+hints(#proc{rule = {adapter, _}, pid = Pid, first = #{after_start := false},
+            reading = #{format := 3, drops_waits := true, hints := Hints}}) ->
+    case quorate_tree_after_start:is_used(Pid) of
+        true -> Hints;
+        false -> [{left_to_adapter, []} | Hints]
+    end;
 hints(#proc{reading = #{hints := Hints}}) -> Hints;
 hints(_) -> [].
 

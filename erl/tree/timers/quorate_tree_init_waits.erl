@@ -8,7 +8,7 @@
 %% paired by their kind and position. This runs in the server.
 -module(quorate_tree_init_waits).
 
--export([new/1, stored/1, pair/3, ended/4, has_begun/2, is_self/1]).
+-export([new/1, stored/1, pair/3, ended/4, has_begun/2, has_later/1, is_self/1]).
 
 -export_type([begun/0, stored/0]).
 
@@ -90,6 +90,15 @@ ended(#{begun := Counts, timers := Set} = Saved, Awaited, Paired, #known{} = Kno
 has_begun(Type, #{begun := Counts} = Saved) ->
     Kind = {timeout, quorate_tree_init_timers:kind(Type)},
     is_map_key(Kind, Counts) andalso not is_spent({Kind, 1}, [], Saved).
+
+%% @doc Returns whether the process waits for something that another `init' wouldn't begin.
+-spec has_later(#known{}) -> boolean().
+has_later(#known{waits = Waits, begun = Begun, history = History}) ->
+    Loops = [{timer, Kind} || Kind <- quorate_tree_init_timers:of_init(History)],
+    lists:any(fun({Key, #wait{how = How} = Wait}) ->
+                      How =/= behaviour andalso not is_map_key(Key, Begun)
+                          andalso not lists:member(kind(Key, Wait), Loops)
+              end, maps:to_list(Waits)).
 
 -spec is_self(Destination :: term()) -> boolean().
 is_self(To) -> quorate_tree_events:process(To) =:= self().

@@ -164,6 +164,7 @@ read(Mode, FirstMonitors, Timeouts, #known{waits = Seen} = Updated) ->
                             ++ [Ref || {_, #wait{message = Term}} <- Timers,
                                        Ref <- quorate_tree_events:tokens(Term)]
                             ++ Known#known.dead_monitors ++ Known#known.ended, true),
+      drops_waits => Mode =:= unused andalso quorate_tree_init_waits:has_later(Known),
       periods => periods(Timers, Known#known.history),
       deadlines => maps:from_list([{Type, Due + Offset}
                                    || {Due, _, _, #wait{how = behaviour, message = Type}}

@@ -317,6 +317,9 @@ remedy(timeout_of_init, _) ->
     "it has left a timeout that init sets; set that timeout later, or mark it as fresh";
 remedy(adapter_failed, _) ->
     "save/1 of its adapter has raised, or doesn't exist; fix the adapter";
+remedy(left_to_adapter, _) ->
+    "with an adapter, its timers, monitors and groups end in a move; begin them again with "
+    "Quorate.Tree.after_start/1";
 remedy(twin_tables, _) ->
     "init makes several tables of one name; give them different names";
 remedy(untracked_timer, _) ->

@@ -21,7 +21,8 @@ cases() ->
      what_init_began_returns, a_temporary_root, a_call_back, trees_call_each_other,
      a_call_in_one_direction, a_sandbox_has_the_same_id,
      a_missing_tree_is_explained, a_fresh_child_sends, a_monitor_of_nodes, a_timer_of_a_task,
-     a_loop_wakes_forever, calls_bypass_quorate, remedies_name_the_option, no_false_hints].
+     a_loop_wakes_forever, calls_bypass_quorate, remedies_name_the_option, no_false_hints,
+     an_adapter_leaves_waits_out].
 
 handles_in_replies(Config) -> on_node(Config, fun() ->
     [both(Reasons, child(a), #{}, [[{keep, x, Step}], {get, x}])
@@ -63,6 +64,19 @@ what_init_began_returns(Config) -> on_node(Config, fun() ->
         {Reasons, Options} <- [{[init_repeats], #{}}, {[], ?DURABLE}]],
     Later = {apply, timer, apply_after, [?HOUR, lists, sum, [[]]]},
     ?assertEqual([timer_starts_over], check(child(a, [Later], #{}), #{}, []))
+end).
+
+an_adapter_leaves_waits_out(Config) -> on_node(Config, fun() ->
+    Timer = {timer, ?HOUR, close},
+    Interval = {apply, timer, send_interval, [?HOUR, tick]},
+    [both(Reasons, child(a, Init, #{}),
+          #{tree => #{durable => IsDurable, children => #{ct_waiter => ?MODULE}}}, [[Step]])
+     || {Reasons, IsDurable, Init, Step} <-
+            [{[], false, [], Timer}, {[], true, [Timer, Interval, {monitor, self()}], Timer},
+             {[], true, [{apply, quorate_tree, after_start, [resume]}], Timer}]
+            ++ [{[left_to_adapter], true, [], One} || One <- [Timer, Interval, {monitor, self()}]]],
+    ?awaitMatch([_], quorate_server_findings:list(left_out)),
+    ct_trees:remove()
 end).
 
 a_temporary_root(Config) -> on_node(Config, fun() ->
@@ -186,6 +200,10 @@ end).
 log(_, #{config := Pid}) -> Pid ! {logged, application:get_env(sasl, utc_log)}.
 
 init([]) -> {ok, idle, []}.
+
+save(State) -> State.
+
+restore(State, _) -> State.
 
 do(Fun) -> {apply, erlang, apply, [Fun, []]}.
 
