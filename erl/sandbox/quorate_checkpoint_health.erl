@@ -6,9 +6,10 @@
 -module(quorate_checkpoint_health).
 
 -export([new/0, failed/3, succeeded/1, omitted/3, forget/1, is_failing/1, summary/0]).
--export([configured/2, automatic_count/0]).
+-export([configured/2, cannot_save/2, automatic_count/0]).
 
 -define(FAILING, quorate_checkpoints_failing).
+-define(NOT_CARRIED, quorate_checkpoints_not_carried).
 -define(INCOMPLETE, quorate_checkpoints_incomplete).
 -define(AUTOMATIC, quorate_checkpoints_automatic).
 
@@ -16,14 +17,15 @@
 -spec new() -> ok.
 new() ->
     lists:foreach(fun(Table) -> Table = ets:new(Table, [named_table, public, ordered_set]) end,
-                  [?FAILING, ?INCOMPLETE, ?AUTOMATIC]).
+                  [?FAILING, ?NOT_CARRIED, ?INCOMPLETE, ?AUTOMATIC]).
 
 %% @doc Forgets the problems of a sandbox with new options, and notes whether Quorate saves it.
 -spec configured(quorate:id(), IsAutomatic :: boolean()) -> ok.
 configured(Id, false) ->
     forget(Id);
 configured(Id, true) ->
-    ok = forget(Id),
+    ok = delete(?FAILING, Id),
+    ok = delete(?INCOMPLETE, Id),
     true = ets:insert(?AUTOMATIC, {Id}),
     ok.
 
@@ -47,6 +49,18 @@ failed(Id, Epoch, Reason) ->
 succeeded(Id) ->
     delete(?FAILING, Id).
 
+%% @doc Notes whether a durable tree has a child that can't be carried. Its checkpoints are still
+%% written, but count as failing, because they lack that child's changes.
+-spec cannot_save(quorate:id(), boolean()) -> ok.
+cannot_save(Id, false) ->
+    delete(?NOT_CARRIED, Id);
+cannot_save(Id, true) ->
+    _ = is_new(?NOT_CARRIED, Id, not_carried) andalso
+        logger:warning("quorate: durable tree ~ts: checkpoint failed for a child that can't be "
+                       "carried, so its calls fail; Quorate.Tree.info/1 names the remedy",
+                       [quorate_log:text(Id)]),
+    quorate_deployment_table:count(Id, failed_checkpoints).
+
 %% @doc Notes the paths of the children that a checkpoint has left out.
 -spec omitted(quorate:id(), quorate:epoch(), [[term()]]) -> ok.
 omitted(Id, _, []) ->
@@ -65,6 +79,7 @@ omitted(Id, Epoch, Paths) ->
 -spec forget(quorate:id()) -> ok.
 forget(Id) ->
     ok = delete(?AUTOMATIC, Id),
+    ok = delete(?NOT_CARRIED, Id),
     ok = delete(?FAILING, Id),
     delete(?INCOMPLETE, Id).
 
@@ -73,10 +88,12 @@ is_failing(Id) ->
     ets:member(?FAILING, Id).
 
 %% @doc Returns the keys for a keep-alive: for each problem the number of sandboxes, and one id.
+%% Failed writes take precedence over children that aren't carried.
 -spec summary() -> #{checkpoints_failing | checkpoints_incomplete => {integer(), quorate:id()}}.
 summary() ->
     maps:from_list([{Key, {ets:info(Table, size), Id}}
-                    || {Key, Table} <- [{checkpoints_failing, ?FAILING},
+                    || {Key, Table} <- [{checkpoints_failing, ?NOT_CARRIED},
+                                        {checkpoints_failing, ?FAILING},
                                         {checkpoints_incomplete, ?INCOMPLETE}],
                        Id <- [ets:first(Table)], is_binary(Id)]).
 

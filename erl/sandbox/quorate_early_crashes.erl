@@ -6,6 +6,7 @@
 %%
 %% Sound code has crashes too, such as of tasks or on bad requests. So a tree that isn't durable
 %% fails only once its root or its sandbox gives up, or a message is set aside.
+%% A durable tree also fails if it can't be saved in that time.
 -module(quorate_early_crashes).
 
 -export([tell/2, started/2, crashed/2, gave_up/2, timeout/2]).
@@ -21,12 +22,13 @@
 -type watch() :: #watch{} | none.
 
 -define(REASON, <<"crashes after its start">>).
+-define(NOT_SAVED, <<"a state that can't be saved">>).
 -define(CRASHES, 3).
 -define(EARLY_MS, 10000).
 -define(FAILURE_MS, 60000).
 
 %% @doc Called by the tree. The other functions run in the process of its sandbox.
--spec tell(quorate:id(), child_crashed | message_set_aside) -> ok.
+-spec tell(quorate:id(), child_crashed | message_set_aside | cannot_save) -> ok.
 tell(Id, Event) ->
     case quorate_node_table:sandbox(Id) of
         {ok, Sandbox, _} -> gen_server:cast(Sandbox, {?MODULE, Event});
@@ -44,6 +46,7 @@ started(Id, Blame) ->
     end.
 
 -spec crashed(Reason :: term(), watch()) -> watch().
+crashed(cannot_save, Watch) -> count(?CRASHES, cannot_save, Watch);
 crashed(Reason, Watch) -> count(1, Reason, Watch).
 
 -spec gave_up(Reason :: term(), watch()) -> ok.
@@ -76,8 +79,11 @@ count(More, Reason, #watch{id = Id, blame = Blame, crashes = Before, until = Unt
             ok = quorate_start_failures:expect_crashes(),
             Watch#watch{crashes = Before + More};
         _ ->
-            ok = quorate_start_failures:add(Id, ?REASON, Blame),
+            ok = quorate_start_failures:add(Id, text(Reason), Blame),
             clear_after(?FAILURE_MS, Watch)
     end.
+
+text(cannot_save) -> ?NOT_SAVED;
+text(_) -> ?REASON.
 
 clear_after(Ms, Watch) -> Watch#watch{timer = erlang:start_timer(Ms, self(), ?MODULE)}.

@@ -4,7 +4,7 @@
 -module(quorate_tree_report).
 
 -export([info/3, problems/1, problem/3, summary/1, exited/1, early_exit/0]).
--export([log_rules/2, awake/1]).
+-export([log_rules/2, awake/1, cannot_save/1]).
 
 -export_type([summary/0]).
 
@@ -58,6 +58,14 @@ summary(Tree) ->
          [{Path, Why, #{module := Module}} | _] -> text(subject(Path, Module, []), word(Why));
          [] -> <<>>
      end, left_out(untold(Tree) ++ Procs), wake(Procs, Tree#tree.options)}.
+
+%% @doc Returns whether a durable tree has a problem that won't pass with its present work.
+-spec cannot_save(#tree{}) -> boolean().
+cannot_save(#tree{options = Options} = Tree) ->
+    Passing = [task, postponed, no_answer, parent],
+    quorate_tree_spec:is_durable(Options)
+        andalso [] =/= [Reason || #proc{problems = Problems} <- quorate_tree_walk:procs(Tree),
+                                  {Reason, _} <- Problems, not lists:member(Reason, Passing)].
 
 %% @doc Returns why a process of a durable tree keeps it awake, apart from its work.
 -spec awake(#proc{}) -> [members | subscriptions].

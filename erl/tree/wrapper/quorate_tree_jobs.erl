@@ -124,9 +124,15 @@ await_write(#wrapper{write = Ref} = Wrapper) ->
 %% @doc Tells the worker what can't be carried, and what is set aside, if that has changed.
 -spec report(#wrapper{}) -> #wrapper{}.
 report(#wrapper{tree = Tree, reported = Before, host = Host} = Wrapper) ->
-    case quorate_tree_report:summary(Tree) of
+    Summary = quorate_tree_report:summary(Tree),
+    %% This is repeated, because each deployment counts the failures of the old release anew.
+    ok = case {Before, Summary} of
+             {{<<>>, _, _, _}, {<<>>, _, _, _}} -> ok;
+             _ -> quorate_tree_host:tell({cannot_save, quorate_tree_report:cannot_save(Tree)}, Host)
+         end,
+    case Summary of
         Before -> Wrapper;
-        Summary -> ok = quorate_tree_host:tell(Summary, Host), Wrapper#wrapper{reported = Summary}
+        _ -> ok = quorate_tree_host:tell(Summary, Host), Wrapper#wrapper{reported = Summary}
     end.
 
 %% Internals

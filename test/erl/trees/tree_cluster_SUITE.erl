@@ -163,6 +163,11 @@ a_deployment(Config) ->
         [true = run(Bank, kill, [a], #{}) || Bank <- ?BANKS],
         ?awaitMatch({ok, #{status := paused, failures := #{crashes := #{new := 2}}}},
                     quorate_deployment:status(bank)),
+        ct_trees:create([ct_plant:server(a, 0)], #{app => bank, tree => #{durable => true}}),
+        {error, {not_carried, _}} = ct_trees:saved(a, fun(_) -> atomics:new(1, []) end),
+        ?awaitMatch({ok, #{failures := #{failed_checkpoints := #{new := 1}}}},
+                    quorate_deployment:status(bank)),
+        ct_trees:remove(),
         ct_releases:roll_back(bank, #{}),
         ?assertEqual(Before, [bookings(Bank) || Bank <- ?BANKS]),
         ok = application:stop(quorate)

@@ -15,7 +15,7 @@
 cases() ->
     [a_missing_hook_is_put_back, a_crash_without_the_hook, an_absent_process_is_reported,
      a_generator_continues, an_heir_is_reported, what_a_machine_hides_is_reported,
-     an_isolated_value_is_checked, hidden_fields_stay_hidden].
+     an_isolated_value_is_checked, hidden_fields_stay_hidden, a_durable_tree_cannot_be_saved].
 
 a_missing_hook_is_put_back(Config) -> on_node(Config, fun() ->
     create([dynamic(pool, transient), dynamic(once, temporary)]),
@@ -34,6 +34,22 @@ a_missing_hook_is_put_back(Config) -> on_node(Config, fun() ->
          ok = sys:no_debug(Sup),
          ?assertMatch({error, {not_carried, [#{reason := unknown_start}]}}, Start(Sup, Child))
      end || {Sup, Child} <- [{once, [4]}, {Root, (server(t, 0))#{restart => temporary}}]]
+end).
+
+%% These are the sources of health and of `wait --for starts'.
+a_durable_tree_cannot_be_saved(Config) -> on_node(Config, fun() ->
+    Failing = fun() -> maps:get(checkpoints_failing, quorate_checkpoint_health:summary(), none) end,
+    [begin
+         ct_trees:create([server(a, 0)], #{tree => #{durable => IsDurable}}),
+         cycle(),
+         ok = quorate_start_failures:clear(<<"tree">>),
+         ?assertMatch({error, {not_carried, _}}, saved(a, fun(_) -> atomics:new(1, []) end)),
+         ?assertEqual(Warning, Failing()),
+         ?awaitMatch(Reasons, [Why || {<<"tree">>, Why, own} <- quorate_start_failures:list()]),
+         {ok, ok} = saved(a, fun(_) -> 1 end),
+         ?assertEqual(none, Failing())
+     end || {IsDurable, Warning, Reasons} <-
+                [{false, none, []}, {true, {1, <<"tree">>}, [<<"a state that can't be saved">>]}]]
 end).
 
 a_crash_without_the_hook(Config) -> on_node(Config, fun() ->
