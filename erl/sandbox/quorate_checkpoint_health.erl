@@ -35,7 +35,11 @@ automatic_count() -> ets:info(?AUTOMATIC, size).
 
 -spec failed(quorate:id(), quorate:epoch(), term()) -> ok.
 failed(Id, Epoch, Reason) ->
-    ok = quorate_deployment_table:count(Id, failed_checkpoints),
+    %% An outage says nothing about the code.
+    ok = case lists:member(Reason, [store_unavailable, no_quorum, no_member]) of
+             true -> ok;
+             false -> quorate_deployment_table:count(Id, failed_checkpoints)
+         end,
     case is_new(?FAILING, Id, Reason) of
         true ->
             logger:warning("quorate: sandbox ~ts, epoch ~b: checkpoint failed: ~0tP; changes since "

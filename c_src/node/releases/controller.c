@@ -20,6 +20,7 @@ enum {
     ORPHAN_MS = 5000,   /* without a new worker, while old workers are there */
     RESTARTS_MS = 5000, /* before too many restarts pause a deployment */
     PROBATION_MS = 60000, /* at 100 %, beyond the times of the rules */
+    OUTAGE_MS = 60000,    /* for calls that an outage has made time out */
 };
 
 struct reason {
@@ -400,12 +401,15 @@ static bool is_past_probation(const struct rollout *rollout,
                                rules->healthy_deadline_ms + PROBATION_MS;
 }
 
-/* Without an old worker a rollback would leave the sandboxes nowhere to run. */
+/* Without an old worker a rollback would leave the sandboxes nowhere to run.
+ * Failures that an outage of the database may have caused drop no writes. */
 static void fail(struct node *node, struct rollout *rollout,
                  const struct deployment *deployment, const char *reason)
 {
     if (deployment->rules.auto_revert != 0 && deployment->overruled == 0 &&
         !is_past_probation(rollout, deployment) &&
+        (!deployment->changes_schema ||
+         node->now_ms >= rollout->revert_due_ms) &&
         releases_count_workers(&node->machine.registry,
                                bytes_of_string(deployment->app),
                                &deployment->from) > 0) {
@@ -440,13 +444,16 @@ static void judge(struct node *node, struct rollout *rollout,
 {
     /* During an adoption, the census lacks sandboxes that should run. */
     bool is_complete = !node->machine.registry.is_incomplete;
+    bool is_outage = !node->has_database && rollout->census.in_database > 0;
     struct reason reason;
 
     if (is_complete) {
         follow_health(node, rollout, deployment);
     }
-    if (!is_complete ||
-        (!node->has_database && rollout->census.in_database > 0)) {
+    if (is_outage) {
+        rollout->revert_due_ms = node->now_ms + OUTAGE_MS;
+    }
+    if (!is_complete || is_outage) {
         /* Sandboxes can't move or start, so the deadlines begin later. */
         rollout->stage.progress_ms = node->now_ms;
         rollout->stage.waiting_ms = 0;

@@ -174,9 +174,10 @@ struct rollout {
     struct census counting;
     uint64_t old_most; /* of all censuses */
     struct evidence evidence;
-    uint64_t evidence_ms; /* when that survey began; 0: there is none */
-    uint64_t survey_ms;   /* when the last survey began */
-    uint64_t step_due_ms; /* no proposal before */
+    uint64_t evidence_ms;   /* when that survey began; 0: there is none */
+    uint64_t survey_ms;     /* when the last survey began */
+    uint64_t step_due_ms;   /* no proposal before */
+    uint64_t revert_due_ms; /* no verdict drops writes before */
     struct moves moves;
 };
 

@@ -579,6 +579,8 @@ adoption(Config) ->
 a_deployment_waits(Config) ->
     [Old, _] = [release_worker(Config, Vsn) || Vsn <- [1, 2]],
     on(Old, fun() ->
+        ct_trees:create([ct_plant:server(a, 0)],
+                        #{app => plain, store => postgres, tree => #{durable => true}}),
         {ok, _} = test_release:create(plain, <<"deployed">>, #{store => postgres})
     end),
     Owner = fun() ->
@@ -597,7 +599,14 @@ a_deployment_waits(Config) ->
                      quorate_deployment:start(plain, #{canary => 100, auto_revert => false,
                                                        progress_deadline => 300})),
         %% A missed deadline would pause it, which is a result.
-        ?assertMatch({error, _}, quorate_deployment:await(plain, 2000))
+        ?assertMatch({error, _}, quorate_deployment:await(plain, 2000)),
+        %% Nor is a failed write the fault of a release.
+        ?awaitMatch({ok, _}, quorate_deployment_table:open_for(<<"tree">>)),
+        {ok, Number} = quorate_deployment_table:open_for(<<"tree">>),
+        ?assertMatch({error, _}, ct_trees:saved(a, add)),
+        ?awaitMatch(true, quorate_checkpoint_health:is_failing(<<"tree">>)),
+        ?assertMatch(#{failed_checkpoints := 0},
+                     quorate_deployment_table:report(<<"plain">>, Number, 0))
     end),
     ?assertEqual(Before, Owner()),
     _ = test_postgres:start(server()),

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
- * node/releases/controller.c: deployments while a successor still adopts. */
+ * node/releases/controller.c: deployments while a successor still adopts, and
+ * around an outage of the database. */
 #include "command/releases_record.h"
 #include "node/releases/internal.h"
 #include "registry/evicted.h"
@@ -183,6 +184,41 @@ static void verdicts_wait_for_the_end(void **state)
     assert_true(proposes_a_step(f->node, rollout));
 }
 
+/* Returns the phase in which a verdict just after an outage leaves it. */
+static enum deployment_phase fail_after_outage(struct fixture *f,
+                                               bool changes_schema)
+{
+    struct deployment *deployment;
+    struct rollout *rollout;
+
+    (void)given_worker(f);
+    deployment = deploy(f);
+    deployment->changes_schema = changes_schema;
+    deployment->rules.may_drop_writes = 1;
+    rollout = await_census(f, deployment->number);
+    rollout->stage.orphan_ms = 0;
+    rollout->survey_ms = f->node->now_ms;
+    f->node->releases->pass.due_ms = UINT64_MAX;
+    rollout->census.in_database = 1;
+    assert_false(proposes_a_step(f->node, rollout));
+    f->node->has_database = true;
+    rollout->stage.bad_checks = 100;
+    assert_true(proposes_a_step(f->node, rollout));
+    f->node->has_database = false;
+    await(f, deployment->has_failed);
+    return deployment->phase;
+}
+
+static void an_outage_drops_no_writes(void **state)
+{
+    assert_int_equal(fail_after_outage(*state, true), DEPLOYMENT_OPEN);
+}
+
+static void an_outage_allows_a_rollback_without_loss(void **state)
+{
+    assert_int_equal(fail_after_outage(*state, false), DEPLOYMENT_ROLLED_BACK);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -199,6 +235,11 @@ int main(void)
             fixture_close),
         cmocka_unit_test_setup_teardown(verdicts_wait_for_the_end,
                                         fixture_alone, fixture_close),
+        cmocka_unit_test_setup_teardown(an_outage_drops_no_writes,
+                                        fixture_alone, fixture_close),
+        cmocka_unit_test_setup_teardown(
+            an_outage_allows_a_rollback_without_loss, fixture_alone,
+            fixture_close),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
