@@ -5,7 +5,7 @@
 -module(quorate_tree_runtime).
 
 -export([spawned/1, is_task_supervisor/0, is_registry/1, callers/1, in_dictionary/2]).
--export([spawned_server/1]).
+-export([spawned_server/1, hide_registration/3]).
 -export([send_interval/3, cancel_timer/2]).
 -export([vm/0, is_resource/1, socket/1, monitor_socket/1, tls_sockets/0, closed_port/0]).
 
@@ -45,6 +45,17 @@ is_task_supervisor() -> get('$initial_call') =:= {supervisor, ?TASK_SUPERVISOR, 
 is_registry(Link) ->
     is_pid(Link) andalso node(Link) =:= node()
         andalso element(1, proc_lib:translate_initial_call(Link)) =:= ?REGISTRY_PARTITION.
+
+%% @doc Hides a process from `Registry.dispatch', which no public function can do for another
+%% process. It still has its key. With another layout of the tables, nothing happens.
+-spec hide_registration(pid(), {Registry :: atom(), Key :: term()}, Value :: term()) -> ok.
+hide_registration(Pid, {Registry, Key}, Value) ->
+    try
+        lists:foreach(fun(Table) -> true = ets:delete_object(Table, {Key, {Pid, Value}}) end,
+                      lists:flatmap(fun key_tables/1, ets:tab2list(Registry)))
+    catch
+        error:badarg -> ok % the registry has exited
+    end.
 
 %% @doc Returns the processes for which a local task works.
 -spec callers(pid()) -> [term()].
@@ -140,6 +151,10 @@ closed_port() ->
     end.
 
 %% Internals
+
+key_tables({-2, {_Kind, _Partitions = 1, Table}}) -> [Table];
+key_tables({Partition, Table, _}) when is_integer(Partition) -> [Table];
+key_tables(_) -> [].
 
 %% Dialyzer would refuse a socket that is made here, since the type is opaque.
 on_socket(Function, Ref) -> socket:Function({'$socket', Ref}).

@@ -5,7 +5,8 @@
 %%
 %% A message doesn't show its sender, so it can't be held back. Instead the collector has the server
 %% leave each subscription that the trace shows, and the restore begins by joining again. The trace
-%% omits both. A broadcast that arrives before the subscribing callback returns is still handled.
+%% omits both. A server leaves only once `init' has returned, so meanwhile the collector hides it
+%% from the dispatchers of a `Registry'. A broadcast that is quicker than the trace gets through.
 -module(quorate_tree_muting).
 
 -export([new/0, start/3, event/3, finish/2]).
@@ -46,10 +47,13 @@ event({_, Pid, spawned, _, Call, _}, _, #muting{trees = Trees} = Muting) when ma
 event({_, Pid, return_from, {Module, _, _}, _, Now}, Events, #muting{servers = Servers} = Muting)
   when is_map_key(Pid, Servers), Module =:= pg orelse Module =:= 'Elixir.Registry' ->
     #events{waits = Waits} = maps:get(Pid, Events, #events{}),
-    _ = [send(Pid, fun() -> mute(Place, Wait) end)
+    _ = [mute(Pid, Place, Wait)
          || {Place, #wait{detail = {Kind, _}, began = Began} = Wait} <- maps:to_list(Waits),
-            Began =:= Now, lists:member(Kind, map_get(Pid, Servers))],
+            Began =:= Now, lists:member(Kind, map_get(Pid, Servers)),
+            quorate_tree_subscriptions:is_outside(Kind, Place, Pid)],
     Muting;
+event({_, Pid, call, {quorate_tree_trace, mark, _}, {restored, _}, _}, _, Muting) ->
+    Muting#muting{servers = maps:remove(Pid, Muting#muting.servers)};
 event(_, _, Muting) ->
     Muting.
 
@@ -92,15 +96,31 @@ add(_, _, _, Muting) ->
 
 send(Pid, Fun) -> quorate_tree_otp:send_function(Pid, fun(State) -> ok = Fun(), State end).
 
-mute(Place, #wait{detail = {Kind, _}} = Wait) ->
-    case get(?KEY) =/= unmuted andalso quorate_tree_subscriptions:is_outside(Kind, Place) of
-        true -> maps:foreach(fun leave/2, quorate_tree_subscriptions:read(#{Place => Wait}));
+mute(Pid, Place, #wait{detail = {key, {registered, Value}}}) ->
+    ok = quorate_tree_runtime:hide_registration(Pid, Place, Value),
+    send(Pid, fun() -> leave_hidden(Place, Value) end);
+mute(Pid, Place, Wait) ->
+    send(Pid, fun() -> leave_visible(Place, Wait) end).
+
+%% If the restore has come first, only a new registration makes the server visible again.
+leave_hidden({Registry, Key} = Place, Value) ->
+    Values = [Value || Own <- quorate_tree_subscriptions:keys(Registry), Own =:= Key],
+    WasUnmuted = get(?KEY) =:= unmuted,
+    ok = leave(Place, {key, Values}),
+    case WasUnmuted of
+        true -> unmute();
         false -> ok
     end.
 
+leave_visible(Place, Wait) ->
+    case get(?KEY) =/= unmuted andalso quorate_tree_subscriptions:read(#{Place => Wait}) of
+        #{Place := #wait{detail = Detail}} -> leave(Place, Detail);
+        _ -> ok
+    end.
+
 %% The link to a registry stays, so that it still counts as made by `init'.
-leave(Place, #wait{detail = {Kind, Values}}) ->
-    Earlier = case get(?KEY) of undefined -> []; Left -> Left end,
+leave(Place, {Kind, Values}) ->
+    Earlier = case get(?KEY) of [_ | _] = Left -> Left; _ -> [] end,
     Links = links(),
     ok = quorate_tree_subscriptions:put(Kind, Place, {Values, []}, quorate_deadline:in(0)),
     _ = put(?KEY, [{Kind, Place, Values} | Earlier]),

@@ -5,7 +5,7 @@
 %% runs in that server.
 -module(quorate_tree_subscriptions).
 
--export([read/1, put/4, is_outside/2]).
+-export([read/1, put/4, keys/1, is_outside/2, is_outside/3]).
 
 -export_type([kind/0]).
 
@@ -43,12 +43,21 @@ put(Kind, Place, {Present, Wanted}, Until) ->
         _:_ -> error % the key is taken, or the registry or scope doesn't run on this node
     end.
 
+-spec keys(Registry :: atom()) -> [term()].
+keys(Registry) ->
+    try registry(keys, [Registry, self()])
+    catch error:_ -> []
+    end.
+
 %% @doc Returns whether processes outside of the tree may broadcast to it.
 -spec is_outside(kind(), place()) -> boolean().
-is_outside(Kind, {Name, _}) ->
+is_outside(Kind, Place) -> is_outside(Kind, Place, self()).
+
+-spec is_outside(kind(), place(), Subscriber :: pid()) -> boolean().
+is_outside(Kind, {Name, _}, Subscriber) ->
     case whereis(Name) of
         undefined -> false;
-        Pid -> process_info(Pid, group_leader) =/= {group_leader, group_leader()}
+        Pid -> process_info(Pid, group_leader) =/= process_info(Subscriber, group_leader)
                    andalso (Kind =:= group orelse is_duplicate(Name))
     end.
 
@@ -61,11 +70,6 @@ values({key, _}, {Registry, Key} = Place, Own) when is_map_key(Place, Own) ->
 values({key, _}, _, _) -> [];
 values({group, _}, {Scope, Group}, _) ->
     [member || Pid <- pg:get_local_members(Scope, Group), Pid =:= self()].
-
-keys(Registry) ->
-    try registry(keys, [Registry, self()])
-    catch error:_ -> []
-    end.
 
 leave(key, {Registry, Key}) -> registry(unregister, [Registry, Key]);
 leave(group, {Scope, Group}) -> pg:leave(Scope, Group, self()).

@@ -107,6 +107,15 @@ defmodule Quorate.TreeRegistryTest do
     :atomics.put(pending, 1, 0)
   end
 
+  test "the Registry of this Elixir has the tables in which a starting subscriber is hidden" do
+    for {name, partitions} <- [{Topics, 1}, {Bus, 3}] do
+      start_supervised!({Registry, keys: :duplicate, name: name, partitions: partitions})
+      {:ok, _} = Registry.register(name, "news", nil)
+      :ok = :quorate_tree_runtime.hide_registration(self(), {name, "news"}, nil)
+      assert {Registry.lookup(name, "news"), Registry.keys(name, self())} == {[], ["news"]}
+    end
+  end
+
   test "a duplicate registry gets a hint, unless it belongs to PubSub" do
     start_supervised!({Registry, keys: :unique, name: @names})
     start_supervised!({Registry, keys: :duplicate, name: Topics})

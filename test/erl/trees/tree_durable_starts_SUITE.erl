@@ -16,6 +16,7 @@
 
 cases() ->
     [topics_wait_for_the_restore, groups_wait_for_the_restore, siblings_find_a_group,
+     a_slow_init_gets_no_broadcasts,
      an_unlinked_task_of_init, work_outlasts_a_normal_exit, lost_handlers_are_set_aside].
 
 init_per_testcase(_, Config) ->
@@ -38,6 +39,22 @@ topics_wait_for_the_restore(Config) -> on_node(Config, fun() ->
          ?assertEqual([new, old], Subscribed())
      end || _ <- [1, 2]],
     ok = quorate:change_sandbox(tree, #{tree => #{durable => false}})
+end).
+
+a_slow_init_gets_no_broadcasts(Config) -> on_node(Config, fun() ->
+    {ok, _} = ?REGISTRY:start_link([{keys, duplicate}, {name, parted}, {partitions, 3}]),
+    Barrier = barrier(),
+    [begin
+         Init = fun() -> _ = [?REGISTRY:register(Registry, news, Value) || Value <- Values], 0 end,
+         Subscribed = fun() -> [Value || {_, Value} <- ?REGISTRY:lookup(Registry, news)] end,
+         create(server(root, Init), ?DURABLE),
+         {ok, 1} = saved([], add),
+         Slow = server(root, fun() -> State = Init(), Barrier(), State end),
+         ok = quorate:change_sandbox(tree, #{spec => Slow}),
+         during_start(fun() -> ?awaitMatch([], Subscribed()) end),
+         ?assertEqual(1, state([])),
+         ?assertEqual(Values, lists:sort(Subscribed()))
+     end || Registry <- [topics, parted], Values <- [[nil], [nil, nil], [a, b]]]
 end).
 
 groups_wait_for_the_restore(Config) -> on_node(Config, fun() ->
