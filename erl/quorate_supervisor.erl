@@ -234,11 +234,20 @@ to_map(Options) -> quorate_input:options(Options).
 
 start_named(Name, Options, {ok, Naming}) ->
     case quorate_named_options:start_link(supervisor, Name, Options) of
-        {ok, Pid} -> ok = quorate_supervisor_naming:publish(Name, Naming), {ok, Pid};
-        Failure -> Failure
+        {ok, Pid} ->
+            ok = quorate_supervisor_naming:publish(Name, Naming),
+            Prefix = quorate_supervisor_naming:prefix_of(Name, Naming),
+            ok = quorate_not_durable:put_supervisor(Name, Prefix, tree_option(Options)),
+            {ok, Pid};
+        Failure ->
+            Failure
     end;
 start_named(_, _, {error, Mistake}) ->
     {error, {badarg, Mistake}}.
+
+tree_option(#{tree := Tree}) -> Tree;
+tree_option(#{registry := _}) -> #{durable => true};
+tree_option(#{}) -> false.
 
 check_for_child(Given) ->
     case maps:keys(maps:with(?NAMING_OPTIONS, Given)) of
@@ -306,7 +315,7 @@ start_tree(Supervisor, Naming, Spec, Given) ->
     case {quorate_named_options:options(supervisor, Supervisor),
           quorate_spec:parse(with_restart(Spec))} of
         {{ok, Own}, {ok, #{start := {_, _, Args}} = Child}} ->
-            Options = maps:merge(#{tree => #{durable => true}}, maps:merge(Own, Given)),
+            Options = maps:merge(Own#{tree => tree_option(Own)}, Given),
             quorate_supervisor_trees:start_child(Args, start_with(Options, Child),
                                                  sandbox_options(Options), Naming);
         {{error, Reason}, _} -> {error, Reason};

@@ -4,7 +4,8 @@
 %% child lead to its key, and the key to the id of its sandbox, which begins with the prefix.
 -module(quorate_supervisor_naming).
 
--export([new/1, publish/2, find/1, prefix/1, sandbox_id/2, child_id/2, address/2, stored/2]).
+-export([new/1, publish/2, find/1, prefix/1, prefix_of/2]).
+-export([sandbox_id/2, child_id/2, address/2, stored/2]).
 
 -export_type([naming/0, address/0]).
 
@@ -56,6 +57,10 @@ find(Supervisor) ->
 -spec prefix(naming()) -> binary().
 prefix(#naming{prefix = Prefix}) -> Prefix.
 
+-spec prefix_of(Supervisor :: atom(), naming() | none) -> binary().
+prefix_of(Supervisor, none) -> quorate_keys:children_prefix(Supervisor);
+prefix_of(_, Naming) -> prefix(Naming).
+
 -spec sandbox_id(ChildId :: term(), naming()) -> {ok, quorate:id()} | {error, {badarg, id}}.
 sandbox_id(ChildId, #naming{prefix = Prefix}) -> with_prefix(Prefix, ChildId).
 
@@ -103,9 +108,6 @@ overlapping(Name, Prefix) ->
     [Each || {_, Taken} = Each <- Others,
              binary:longest_common_prefix([Prefix, Taken])
                  =:= min(byte_size(Prefix), byte_size(Taken))].
-
-prefix_of(Supervisor, none) -> quorate_keys:children_prefix(Supervisor);
-prefix_of(_, Naming) -> prefix(Naming).
 
 default_key(quorate_tree, Prefix) ->
     fun(Argument) ->

@@ -11,7 +11,8 @@ report() ->
     Summary = quorate_server_findings:summary(),
     Notes = [note(Name, Id, Text) || Name <- [trees_not_carried, tree_states_set_aside,
                                               tree_parts_left_out, checkpoints_lose_state,
-                                              code_change_skipped, states_not_starting],
+                                              code_change_skipped, states_not_starting,
+                                              trees_not_durable],
                                      {Id, Text} <- element(2, maps:get(Name, Summary, {0, []}))],
     #{verdict => ok, member => local, findings => [], more => 0, notes => Notes}.
 
@@ -31,6 +32,12 @@ texts(states_not_starting) ->
     #{meaning => <<"Saved states have failed to start on this worker.">>,
       action => <<"They stay stored.">>,
       advice => <<"The log has the errors. Correct the code that loads them.">>};
+texts(trees_not_durable) ->
+    #{meaning => <<"A tree isn't durable, although its supervisor or `ensure_sandbox` asks for "
+                   "that.">>,
+      action => <<"It keeps its stored options, so a crash can undo answered calls.">>,
+      advice => <<"Call `Quorate.change_sandbox(id, tree: [durable: true])` for each existing "
+                  "tree.">>};
 texts(trees_not_carried) ->
     #{meaning => <<"A child of a tree has a state that can't be saved.">>,
       action => <<"After a restart the child returns with an earlier state, or fresh.">>,

@@ -8,13 +8,14 @@
 -export([check/2, changed/3]).
 
 -define(SLOTS, 32768).
+-define(REPORT_AGAIN_MS, 60000).
 
 %% @doc Compares what `ensure_sandbox' was given with the sandbox that it has found.
 -spec check(quorate:id(), Given :: #{tree => term(), spec => term(), _ => _}) -> ok.
 check(Id, #{tree := Tree} = Given) ->
     Module = module(quorate_tree_spec:unloaded_spec(maps:get(spec, Given, #{}))),
     Mark = 1 + erlang:phash2({Id, Tree, Module}),
-    case atomics:exchange(cache(), 1 + erlang:phash2(Id, ?SLOTS), Mark) of
+    case atomics:exchange(cache(), slot(Id), Mark) of
         Mark ->
             ok;
         _ ->
@@ -47,15 +48,25 @@ cache() ->
         Cache -> Cache
     end.
 
+slot(Id) -> 1 + erlang:phash2(Id, ?SLOTS).
+
 compare(Id, {ok, Options}, Given) ->
     case quorate_client:read(quorate, specification, [Id]) of
         {ok, #{spec := Spec}} ->
             ok = warn(Id, Options, quorate_tree_spec:unwrap(Spec)),
-            warn_of_module(Id, module(Spec), modules(Given));
+            ok = warn_of_module(Id, module(Spec), modules(Given)),
+            check_durable(Id, Options, quorate_tree_spec:is_durable_spec(Spec));
         {error, _} ->
-            atomics:put(cache(), 1 + erlang:phash2(Id, ?SLOTS), 0)
+            atomics:put(cache(), slot(Id), 0)
     end;
 compare(_, {error, _}, _) ->
+    ok.
+
+%% A finding ends when its tree moves, so a later call has to report it again.
+check_durable(Id, #{durable := true}, false) ->
+    {ok, _} = timer:apply_after(?REPORT_AGAIN_MS, atomics, put, [cache(), slot(Id), 0]),
+    quorate_not_durable:tell_owner(Id);
+check_durable(_, _, _) ->
     ok.
 
 %% A module's `child_spec' may name another module, but isolated code must not run here.

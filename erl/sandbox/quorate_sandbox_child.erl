@@ -102,7 +102,7 @@ call_start(#{version := Version} = Context, #state{child = Child, options = Opti
     ok = case Child of
              #{start := {quorate_tree, _, _}} ->
                  IsDurable = quorate_tree_spec:is_durable_spec(Child),
-                 ok = quorate_node_table:put_flag(State#state.id, is_durable, IsDurable),
+                 ok = quorate_not_durable:put_durable(State#state.id, IsDurable),
                  quorate_node_table:put_tree(State#state.id, carried);
              #{} -> ok
          end,

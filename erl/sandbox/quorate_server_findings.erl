@@ -19,14 +19,14 @@
 -callback report(quorate:id(), kind(), binary() | earlier) -> ok.
 -callback clear(quorate:id(), kind()) -> ok.
 
--type kind() :: tree | set_aside | left_out | skipped | lossy
+-type kind() :: tree | set_aside | left_out | skipped | lossy | not_durable
               | timer | load | work | held | projection | replaced | horizon | hung | hung_job
               | transaction | waiting
               | start. % kept by quorate_start_failures
 %% Where the check of each table continues.
 -type positions() :: #{kind() => quorate:id()} | resting.
 
--define(KINDS, [tree, set_aside, left_out, skipped, lossy,
+-define(KINDS, [tree, set_aside, left_out, skipped, lossy, not_durable,
                 timer, load, work, held, projection, replaced, horizon, hung, hung_job,
                 transaction, waiting]).
 -define(ENTRIES_MAX, 10000).
@@ -104,6 +104,7 @@ summary() ->
                                        {tree_parts_left_out, left_out},
                                        {code_change_skipped, skipped},
                                        {checkpoints_lose_state, lossy},
+                                       {trees_not_durable, not_durable},
                                        {request_horizon_ahead, horizon},
                                        {work_replaced, replaced}, {servers_hung, hung},
                                        {jobs_hung, hung_job}, {steps_in_transactions, transaction}],
@@ -137,6 +138,7 @@ table(set_aside) -> quorate_tree_states_set_aside;
 table(left_out) -> quorate_tree_parts_left_out;
 table(skipped) -> quorate_code_change_skipped;
 table(lossy) -> quorate_checkpoints_lose_state;
+table(not_durable) -> quorate_trees_not_durable;
 table(timer) -> quorate_timers_failing;
 table(work) -> quorate_work_failing;
 table(held) -> quorate_work_held;

@@ -592,6 +592,13 @@
           "Its state is saved without that part, which is lost when the tree " \
           "moves, sleeps or restarts.",                                        \
           "The `hints` of `Quorate.Tree.info/1` name each child and remedy.")  \
+    CHECK(trees_not_durable, MEMBER, NOTE, 0,                                  \
+          "A tree isn't durable, although its supervisor or "                  \
+          "`ensure_sandbox` asks for that.",                                   \
+          "It keeps its stored options, so a crash can undo answered calls.",  \
+          "Once all nodes run 0.11 or later, call "                            \
+          "`Quorate.change_sandbox(id, tree: [durable: true])` for each "      \
+          "existing tree.")                                                    \
     CHECK(checkpoints_lose_state, MEMBER, NOTE, 0,                             \
           "A sandbox has state that its checkpoints don't save or don't "      \
           "restore.",                                                          \

@@ -60,6 +60,11 @@ void check_tree_parts_left_out(const struct node *node,
     add_trees(node, findings, TREES_LEFT_OUT);
 }
 
+void check_trees_not_durable(const struct node *node, struct findings *findings)
+{
+    add_trees(node, findings, TREES_NOT_DURABLE);
+}
+
 void check_checkpoints_lose_state(const struct node *node,
                                   struct findings *findings)
 {

@@ -61,6 +61,7 @@ enum server_problem_kind {
     TREES_NOT_CARRIED,
     TREES_SET_ASIDE,
     TREES_LEFT_OUT,
+    TREES_NOT_DURABLE,
     TREES_LOSING_STATE, /* plain sandboxes that need that option */
     SERVER_PROBLEM_KINDS,
 };

@@ -107,6 +107,8 @@ int problems_read(struct agent *agent, struct bytes body)
          AS_CALL(read_trees, &agent->servers[TREES_SET_ASIDE])},
         {"tree_parts_left_out",
          AS_CALL(read_trees, &agent->servers[TREES_LEFT_OUT])},
+        {"trees_not_durable",
+         AS_CALL(read_trees, &agent->servers[TREES_NOT_DURABLE])},
         {"checkpoints_lose_state",
          AS_CALL(read_trees, &agent->servers[TREES_LOSING_STATE])},
         {"jobs_hung",

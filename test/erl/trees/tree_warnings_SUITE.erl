@@ -3,6 +3,7 @@
 -module(tree_warnings_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
+-include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
 
 -import(ct_trees, [on_node/2, create/2, follow_log/0]).
@@ -11,7 +12,7 @@
 
 cases() ->
     [another_loop_of_gen_server, a_change_drops_an_option, another_start_module,
-     rules_of_missing_modules].
+     rules_of_missing_modules, durable_is_added_later].
 
 %% Changes what Quorate expects of the loop, since the node needs its gen_server.
 another_loop_of_gen_server(Config) ->
@@ -57,6 +58,28 @@ rules_of_missing_modules(Config) -> on_node(Config, fun() ->
     ok = application:unset_env(quorate, tree_rules),
     next_line("tree_rules .*Renamed"),
     next_line("tree_rules .*no_such_adapter")
+end).
+
+durable_is_added_later(Config) -> on_node(Config, fun() ->
+    Durable = #{tree => #{durable => true}},
+    Notes = fun() -> [Detail || #{name := trees_not_durable, detail := Detail}
+                                    <- map_get(notes, quorate:perform_health_check())] end,
+    Supervise = fun(Prefix) ->
+        {ok, Pid} = quorate_supervisor:start_link(#{name => rooms, registry => quorate_tree,
+                                                    prefix => Prefix}),
+        gen_server:stop(Pid)
+    end,
+    [begin
+         ok = Supervise("room:"),
+         create({ct_plant, 0}, #{}),
+         ?assertEqual([], Notes()),
+         Ask(),
+         ?awaitMatch([<<"durable: true is missing in \"tree\"">>], Notes()),
+         ok = quorate:change_sandbox(tree, Durable),
+         ?awaitMatch([], Notes())
+     end || Ask <- [fun() -> Supervise("tr") end,
+                    fun() -> Supervise("tr"), ct_trees:cycle() end,
+                    fun() -> quorate:ensure_sandbox(tree, {ct_plant, 0}, Durable) end]]
 end).
 
 next_line(Pattern) ->
