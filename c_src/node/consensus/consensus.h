@@ -194,6 +194,16 @@ struct consensus_updates {
 
 struct consensus_updates *consensus_updates(const struct node *node);
 
+/* --- Deleted files -------------------------------------------------------- */
+
+/* Returns the number of the oldest segment that the log hasn't given up. */
+uint64_t consensus_oldest_segment(const struct node *node);
+
+/* Each takes a step to make a deleted file unnecessary: the newest snapshot, or
+ * an older segment while that snapshot exists. The caller repeats it. */
+void consensus_replace_snapshot(struct node *node);
+void consensus_replace_segments(struct node *node);
+
 /* --- For status ----------------------------------------------------------- */
 
 struct consensus_snapshots {

@@ -237,6 +237,29 @@ static void taken(struct node *node, const struct snapshots_result *result)
                 raft_first_index(node->consensus->raft) - 1);
 }
 
+void consensus_replace_snapshot(struct node *node)
+{
+    struct consensus_snapshot *snapshot = &node->consensus->snapshot;
+
+    if (snapshot->about.index == 0) {
+        snapshot->is_wanted = true;
+    }
+}
+
+/* A start refuses a gap between segments, so even those that are kept for slow
+ * members are removed. If that wasn't enough, it takes a newer snapshot. */
+void consensus_replace_segments(struct node *node)
+{
+    struct consensus_snapshot *snapshot = &node->consensus->snapshot;
+
+    if (snapshot->released < snapshot->told.last_index) {
+        snapshot->released = snapshot->told.last_index;
+        wal_release(node->consensus->wal, snapshot->released);
+    } else {
+        consensus_replace_snapshot(node);
+    }
+}
+
 static void drain(struct node *node)
 {
     struct snapshots_result result;

@@ -51,6 +51,7 @@ struct consensus_snapshot {
     uint64_t began_ms;
     uint64_t retry_ms;    /* not before */
     uint64_t needed_told; /* to the disk */
+    uint64_t released;    /* by consensus_replace_segments() */
 
     /* Snapshots to other members, and from one. */
     struct list sends; /* chunks being read */

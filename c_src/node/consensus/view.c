@@ -193,6 +193,11 @@ uint64_t consensus_restored_index(const struct node *node)
     return node->consensus->snapshot.told.last_index;
 }
 
+uint64_t consensus_oldest_segment(const struct node *node)
+{
+    return wal_oldest_segment(node->consensus->wal);
+}
+
 bool consensus_is_full(const struct node *node)
 {
     return node->consensus->is_full;

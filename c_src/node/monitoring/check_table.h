@@ -234,6 +234,14 @@
           "hides it. If it is lost, run `quorate backup create URL` now. "     \
           "Then replace the member if the others are a healthy majority; "     \
           "otherwise restore that backup into a new cluster.")                 \
+    CHECK(log_file_missing, MEMBER, CRITICAL, 3000,                            \
+          "A snapshot or a segment of the log was deleted, so this member "    \
+          "may be unable to start again.",                                     \
+          "The member keeps working, and replaces the file with a new "        \
+          "snapshot. That needs disk space, and a new entry in the log.",      \
+          "Don't stop it until this finding clears. Free space outside its "   \
+          "data directory; `snapshot_failed` in its log has the time of the "  \
+          "next attempt. In a cluster without workers, start a worker.")       \
     CHECK(disk_failing, MEMBER, CRITICAL, 0,                                   \
           "The disk of the data directory is read-only, or reports errors.",   \
           "`failure_tolerance` doesn't count the member, which exits when a "  \

@@ -4,6 +4,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "store/disk_calls.h"
+#include "store/snapshot/snapshot_file.h"
 #include "store/thread.h"
 #include "store/wal/wal_mark.h"
 #include "store/wal/wal_segment.h"
@@ -48,6 +49,7 @@ struct dir_probe {
     pthread_mutex_t mutex; /* guards the fields up to the next empty line */
     pthread_cond_t wake;
     struct dir_probe_result result;
+    struct dir_probe_log needed;
     bool is_busy;
     bool must_write;
     bool is_closing;
@@ -143,6 +145,40 @@ static const char *find_missing(struct dir_probe *probe)
     return "";
 }
 
+static bool is_absent(const struct dir_probe *probe, const char *name)
+{
+    struct stat found;
+
+    return fstatat(probe->files[DIRECTORY].fd, name, &found, 0) != 0 &&
+           errno == ENOENT;
+}
+
+/* Finds nothing while open files are missing, because all may be moved back. */
+static struct dir_probe_log find_absent(const struct dir_probe *probe,
+                                        struct dir_probe_log needed)
+{
+    uint64_t newest = wal_segment_number(probe->files[SEGMENT].name);
+    struct dir_probe_log absent = {0};
+    char name[DIR_PROBE_NAME_SIZE];
+
+    for (size_t i = 0; i < WATCHED; i++) {
+        if (probe->files[i].misses > 0) {
+            return absent;
+        }
+    }
+    snapshot_name(needed.snapshot, SNAPSHOT_WHOLE, name);
+    if (is_absent(probe, name)) {
+        absent.snapshot = needed.snapshot;
+    }
+    for (uint64_t number = needed.segment; number < newest; number++) {
+        wal_segment_name(number, name);
+        if (is_absent(probe, name)) {
+            absent.segment = number;
+        }
+    }
+    return absent;
+}
+
 /* --- Writing -------------------------------------------------------------- */
 
 static bool open_own_file(struct dir_probe *probe)
@@ -170,14 +206,15 @@ static int try_write(struct dir_probe *probe)
 
 /* --- The thread ----------------------------------------------------------- */
 
-static struct dir_probe_result run_round(struct dir_probe *probe,
-                                         bool must_write)
+static struct dir_probe_result
+run_round(struct dir_probe *probe, bool must_write, struct dir_probe_log needed)
 {
     struct dir_probe_result result = {.write_error = 0};
 
     disk_call_begin();
     (void)snprintf(result.missing, sizeof(result.missing), "%s",
                    find_missing(probe));
+    result.absent = find_absent(probe, needed);
     disk_call_end();
     if (must_write || probe->failed_writes > 0) {
         result.write_error = try_write(probe);
@@ -203,6 +240,7 @@ static void *thread_main(void *arg)
     pthread_mutex_lock(&probe->mutex);
     while (!probe->is_closing) {
         bool must_write = probe->must_write;
+        struct dir_probe_log needed = probe->needed;
         struct dir_probe_result result;
 
         if (!probe->is_busy) {
@@ -210,7 +248,7 @@ static void *thread_main(void *arg)
             continue;
         }
         pthread_mutex_unlock(&probe->mutex);
-        result = run_round(probe, must_write);
+        result = run_round(probe, must_write, needed);
         pthread_mutex_lock(&probe->mutex);
         probe->result = result;
         probe->is_busy = false;
@@ -270,12 +308,14 @@ void dir_probe_close(struct dir_probe *probe)
     (void)(is_busy ? pthread_detach(thread) : pthread_join(thread, NULL));
 }
 
-void dir_probe_begin(struct dir_probe *probe, bool must_write)
+void dir_probe_begin(struct dir_probe *probe, bool must_write,
+                     struct dir_probe_log needed)
 {
     pthread_mutex_lock(&probe->mutex);
     if (!probe->is_busy) {
         probe->is_busy = true;
         probe->must_write = must_write;
+        probe->needed = needed;
         pthread_cond_signal(&probe->wake);
     }
     pthread_mutex_unlock(&probe->mutex);

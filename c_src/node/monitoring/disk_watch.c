@@ -1,12 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Reports a disk that has failed although no store has seen an error: it hangs,
- * it broke while the member was idle, or the data directory is gone.
+ * it broke while the member was idle, or the data directory is gone. It also
+ * starts the repair after a snapshot or a segment of the log was deleted.
  *
  * None of these changes readiness, leadership or membership. Shared storage can
  * stall on all members at once, and the process of a member whose directory was
  * deleted may have the last copy of the states. */
 #include "base/err.h"
 #include "node/monitoring/internal.h"
+#include "store/snapshot/snapshot_file.h"
+#include "store/wal/wal_segment.h"
 
 #include <string.h>
 
@@ -77,17 +80,44 @@ static void take_result(struct node *node)
     node->is_dir_missing = found.missing[0] != '\0';
 }
 
+/* Ignores the files that the member has given up since the last round began. */
+static void replace_deleted(struct node *node, struct dir_probe_log needed)
+{
+    struct disk_watch *watch = &node->monitoring->watch;
+    const struct dir_probe_log absent = watch->found.absent;
+    bool was_complete = watch->deleted[0] == '\0';
+
+    if (absent.snapshot != 0 && absent.snapshot == needed.snapshot) {
+        snapshot_name(absent.snapshot, SNAPSHOT_WHOLE, watch->deleted);
+        consensus_replace_snapshot(node);
+    } else if (absent.segment >= needed.segment) {
+        wal_segment_name(absent.segment, watch->deleted);
+        consensus_replace_segments(node);
+    } else {
+        watch->deleted[0] = '\0';
+    }
+    if (was_complete && watch->deleted[0] != '\0') {
+        log_line(LOG_WARN, "log_file_missing", "dir=%s file=%s",
+                 node->settings->data_dir, watch->deleted);
+    }
+}
+
 static void begin_round(struct node *node)
 {
     struct disk_watch *watch = &node->monitoring->watch;
     uint32_t count = disk_calls_flushed();
+    const struct dir_probe_log needed = {
+        .snapshot = consensus_snapshots(node)->last_index,
+        .segment = consensus_oldest_segment(node)};
 
+    replace_deleted(node, needed);
     if (count != watch->flushed) {
         watch->flushed = count;
         watch->flushed_ms = node->now_ms;
     }
     watch->round_due_ms = node->now_ms + ROUND_MS;
-    dir_probe_begin(watch->probe, node->now_ms >= watch->flushed_ms + IDLE_MS);
+    dir_probe_begin(watch->probe, node->now_ms >= watch->flushed_ms + IDLE_MS,
+                    needed);
 }
 
 void disk_watch_tick(struct node *node)
@@ -124,6 +154,16 @@ void check_disk_failing(const struct node *node, struct findings *findings)
     if (error != 0) {
         findings_add(findings, node->self->name, "%s: %s",
                      node->settings->data_dir, strerror(error));
+    }
+}
+
+void check_log_file_missing(const struct node *node, struct findings *findings)
+{
+    const char *name = node->monitoring->watch.deleted;
+
+    if (name[0] != '\0') {
+        findings_add(findings, node->self->name, "%s/%s",
+                     node->settings->data_dir, name);
     }
 }
 

@@ -42,6 +42,7 @@ struct disk_watch {
     uint64_t waited_ms; /* by the oldest of them */
     struct dir_probe *probe;
     struct dir_probe_result found;
+    char deleted[DIR_PROBE_NAME_SIZE]; /* a snapshot or segment; "": none */
     uint64_t round_due_ms;
     uint32_t flushed;    /* disk_calls_flushed() at the last round */
     uint64_t flushed_ms; /* when it was seen to change */

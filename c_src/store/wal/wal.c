@@ -254,6 +254,11 @@ void wal_release(struct wal *wal, uint64_t index)
     pthread_mutex_unlock(&wal->mutex);
 }
 
+uint64_t wal_oldest_segment(const struct wal *wal)
+{
+    return atomic_load(&wal->writer.files.oldest);
+}
+
 void wal_close(struct wal *wal)
 {
     if (wal == NULL) {

@@ -78,6 +78,10 @@ int wal_submit(struct wal *wal, const struct raft_persist *persist) MUST_USE;
  * index more entries are kept, for peers that lag behind. */
 void wal_release(struct wal *wal, uint64_t index);
 
+/* Returns the number of the oldest file. It rises before the log removes that
+ * file, so a file that is missing from this number on was deleted by others. */
+uint64_t wal_oldest_segment(const struct wal *wal);
+
 /* Writes, flushes and reports all queued writes, and ends the thread. NULL is
  * allowed. */
 void wal_close(struct wal *wal);

@@ -37,6 +37,7 @@ int wal_files_add(struct wal_files *files, uint64_t number)
     }
     files->items[files->count] = (struct wal_file){.number = number};
     files->count++;
+    atomic_store(&files->oldest, files->items[0].number);
     return 0;
 }
 
@@ -68,6 +69,7 @@ int wal_files_cut(struct wal_files *files, int dir_fd, uint64_t index)
     files->count--;
     memmove(files->items, files->items + 1,
             files->count * sizeof(files->items[0]));
+    atomic_store(&files->oldest, files->items[0].number);
     /* Flushes after each one: two names that disappear in the wrong order would
      * leave a gap. */
     if ((unlinkat(dir_fd, name, 0) != 0 && errno != ENOENT) ||

@@ -10,6 +10,7 @@
 #include "base/attr.h"
 #include "store/wal/wal_record.h"
 
+#include <stdatomic.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -22,6 +23,7 @@ struct wal_files {
     struct wal_file *items; /* owned; oldest first */
     size_t count;
     size_t capacity;
+    atomic_uint_fast64_t oldest; /* the first number, for other threads */
 };
 
 void wal_files_init(struct wal_files *files);

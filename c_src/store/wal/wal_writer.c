@@ -111,6 +111,10 @@ static int change_segment(struct wal_writer *writer, size_t size)
     size_t wanted = wal_segment_round(WAL_SEGMENT_HEADER_SIZE + size);
     int rv = 0;
 
+    /* Somebody may have deleted the prepared file. */
+    if (writer->next.fd >= 0 && wal_segment_is_unlinked(&writer->next)) {
+        wal_segment_close(&writer->next);
+    }
     if (writer->next.fd < 0) {
         rv = prepare_next(writer);
     }

@@ -5,6 +5,7 @@
 -module(snapshot_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
+-include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
 
 -define(ARGS, ["--snapshot-log-size", "1MiB" | ct_cluster:long_leases()]).
@@ -16,7 +17,8 @@ suite() ->
 all() ->
     [all_start_again_from_snapshots, late_member_gets_the_state, killed_while_it_is_sent,
      new_member_after_a_cut, killed_at_any_moment, failed_writing_is_tried_again,
-     damaged_snapshot_and_whole_log, damaged_snapshot_and_cut_log].
+     damaged_snapshot_and_whole_log, damaged_snapshot_and_cut_log,
+     deleted_snapshots, deleted_segments].
 
 init_per_suite(Config) ->
     Context = quorate_ct:start(snapshot),
@@ -64,6 +66,7 @@ late_member_gets_the_state(Config) ->
     _ = quorate_ct:await_leader(?config(client, Config), Members),
     ?assertEqual([], lost(Config, [C], Acknowledged)),
     true = have_the_same(Config, A, C),
+    [?assertEqual([], missed(Config, M)) || M <- Members],
     %% It starts again from what it got.
     quorate_ct:kill_member(Context, C),
     _ = quorate_ct:start_member(Context, C),
@@ -162,14 +165,11 @@ killed_at_any_moment(Config) ->
     ?assertEqual([], lost(Config, [A], Acknowledged)),
     ok = cut(Config, [A], 1).
 
-%% Names that are taken by directories cannot be written to. Nothing is cut then.
+%% Nothing is cut meanwhile.
 failed_writing_is_tried_again(Config) ->
-    {[#{dir := Dir} = A], _, Load} = given_load(Config, ["1"]),
+    {[A], _, Load} = given_load(Config, ["1"]),
     ok = cut(Config, [A], 1),
-    #{applied_index := Applied} = status(Config, A),
-    %% In one command, or the log may grow past them while they are made.
-    _ = os:cmd(lists:concat(["cd '", Dir, "' && mkdir $(printf '%016x.snap.new ' $(seq ",
-                             Applied + 1, " ", Applied + 5000, "))"])),
+    ok = block_snapshots(Config, A),
     %% A snapshot that has begun by now may still be completed, and no later one.
     #{applied_index := Begun} = status(Config, A),
     Index = quorate_ct:await(failed, fun() ->
@@ -180,7 +180,7 @@ failed_writing_is_tried_again(Config) ->
     end),
     true = logs(Config, A, <<"event=snapshot_failed">>),
     ok = goes_on(Load),
-    _ = os:cmd(lists:concat(["cd '", Dir, "' && rmdir *.snap.new"])),
+    ok = shell(A, ["rmdir *.snap.new"]),
     true = quorate_ct:await(taken, fun() ->
         #{snapshot := #{index := Now}} = status(Config, A),
         Now > Index
@@ -210,11 +210,7 @@ damaged_snapshot_and_whole_log(Config) ->
 damaged_snapshot_and_cut_log(Config) ->
     Context = ?config(context, Config),
     {[A], _, Load} = given_load(Config, ["1"]),
-    First = filename:join(maps:get(dir, A), "0000000000000001.wal"),
-    true = quorate_ct:await(cut, fun() ->
-        ok = churn(Config, A, 40),
-        not filelib:is_file(First)
-    end, 60000),
+    ok = churn_until(Config, A, fun() -> not filelib:is_file(segment(A, 1)) end),
     [ct_load:stop(L) || L <- Load],
     quorate_ct:kill_member(Context, A),
     Newest = lists:last(damage_all(A)),
@@ -241,14 +237,79 @@ content(#{dir := Dir}) ->
      || File <- lists:sort(filelib:wildcard(filename:join(Dir, "*"))),
         filename:basename(File) =/= "lock"].
 
+%% Files that are deleted while the member runs
+
+deleted_snapshots(Config) ->
+    {[A], _, Load} = given_load(Config, ["1"]),
+    ok = churn_until(Config, A, fun() -> not filelib:is_file(segment(A, 1)) end),
+    ok = block_snapshots(Config, A),
+    ?assertEqual([], missed(Config, A)),
+    ?awaitMatch([#{severity := critical}], begin
+        ok = shell(A, ["rm -f *.snap"]),
+        findings(Config, A)
+    end),
+    ok = goes_on(Load),
+    Acknowledged = [ct_load:stop(L) || L <- Load],
+    ok = shell(A, ["rmdir *.snap.new"]),
+    true = quorate_ct:await(replaced, fun() -> findings(Config, A) =:= [] end, 60000),
+    ok = restart_all(Config, [A]),
+    ?assertEqual([], lost(Config, [A], Acknowledged)).
+
+%% First a segment that is only prepared, then one that leaves a gap. No snapshot is due.
+deleted_segments(Config) ->
+    {[A], _, Load} = given_load(Config, ["1"], ct_cluster:long_leases()),
+    Acknowledged = [ct_load:stop(L) || L <- Load],
+    ok = churn_until(Config, A, fun() -> filelib:is_file(segment(A, 2)) end),
+    ok = file:delete(segment(A, 2)),
+    ok = churn_until(Config, A, fun() -> filelib:is_file(segment(A, 4)) end),
+    ?assertEqual([], missed(Config, A)),
+    ok = file:delete(segment(A, 2)),
+    ?awaitMatch(false, filelib:is_file(segment(A, 1))),
+    ?assertMatch([_], missed(Config, A)),
+    ?awaitMatch([], findings(Config, A)),
+    ok = restart_all(Config, [A]),
+    ?assertEqual([], lost(Config, [A], Acknowledged)).
+
+segment(#{dir := Dir}, Number) ->
+    filename:join(Dir, io_lib:format("~16.16.0b.wal", [Number])).
+
+findings(Config, Member) ->
+    #{findings := All} =
+        quorate_ct:ask(?config(client, Config), Member, {health_checker, perform_health_check}, []),
+    [F || #{name := Name} = F <- All, lists:member(Name, [log_file_missing, data_dir_missing])].
+
+missed(Config, Member) ->
+    binary:matches(quorate_ct:log_of(?config(context, Config), Member),
+                   [<<"event=log_file_missing">>, <<"event=data_dir_missing">>]).
+
 %% Steps
+
+%% Directories take their names: in one command, or the log may grow past them meanwhile.
+block_snapshots(Config, Member) ->
+    #{applied_index := Applied} = status(Config, Member),
+    shell(Member, ["mkdir $(printf '%016x.snap.new ' $(seq ", Applied + 1, " ", Applied + 5000,
+                   "))"]).
+
+shell(#{dir := Dir}, Command) ->
+    _ = os:cmd(lists:concat(["cd '", Dir, "' && " | Command])),
+    ok.
+
+churn_until(Config, Member, IsDone) ->
+    true = quorate_ct:await(churned, fun() ->
+        ok = churn(Config, Member, 20),
+        IsDone()
+    end, 60000),
+    ok.
 
 %% Members, a worker, a sandbox that runs, and writers.
 given_load(Config, Numbers) ->
+    given_load(Config, Numbers, ?ARGS).
+
+given_load(Config, Numbers, Args) ->
     Context = ?config(context, Config),
     Client = ?config(client, Config),
     Letter = ?config(letter, Config),
-    Members = quorate_ct:members(Context, [Letter ++ N || N <- Numbers], ?ARGS),
+    Members = quorate_ct:members(Context, [Letter ++ N || N <- Numbers], Args),
     _ = quorate_ct:await_leader(Client, Members),
     Worker = quorate_ct:worker(Context, Letter ++ "worker", Members, #{}),
     _ = quorate_ct:await_worker(Client, hd(Members), Worker),

@@ -180,6 +180,7 @@ int fstat(int fd, struct stat *status)
         return (int)syscall(SYS_fstat, fd, status);
     }
     *status = (struct stat){
+        .st_nlink = 1,
         .st_size = (off_t)open->storage->files[open->file].cache.size};
     return 0;
 }

@@ -17,7 +17,7 @@ static bool is_missing(struct node *node, const char *name)
 {
     struct disk_watch *watch = &node->monitoring->watch;
 
-    dir_probe_begin(watch->probe, false);
+    dir_probe_begin(watch->probe, false, (struct dir_probe_log){.segment = 1});
     return strcmp(watch->found.missing, name) == 0;
 }
 
