@@ -45,6 +45,9 @@ of_exercise(Entries, Children, Facts, Options) ->
     Aliases = [Alias || #{sent := Sent} <- Tests, {alias, Alias, _} <- Sent],
     Bypassed = [Pid || #{sent := Sent, found := Found} <- Tests, {call, Pid, _} <- Sent,
                        lists:member(Pid, Found)],
+    GivenRelay = [Pid || quorate_tree_spec:is_durable(Options), #{sent := Sent} <- Tests,
+                         {_, Pid, Handles} <- Sent, Handle <- Handles,
+                         quorate_tree_name_table:address(Handle) =/= error],
     Callers = [Caller || Pid <- Own, Caller <- saved_callers(Pid, Options)] -- Own,
     Saves = quorate_tree_relay_protocol:saves_stops(Options),
     Findings = fun(#{pid := Pid} = Child, Entry) ->
@@ -53,6 +56,7 @@ of_exercise(Entries, Children, Facts, Options) ->
                        [{own_pid, has_any(Own, Sent)},
                         {own_reference, has_any(References, without_state(Entry, Sent))},
                         {bypasses_quorate, lists:member(Pid, Bypassed)},
+                        {looked_up_pid, lists:member(Pid, GivenRelay)},
                         {calls_its_caller, has_any(Callers, called(call, Pid, Facts) -- Own)},
                         {calls_tree, Saves andalso calls_its_kind(Child, Facts)}]
                end,

@@ -11,10 +11,10 @@
 %% The rules of a durable tree prevent these.
 -define(NOT_IF_DURABLE, [init_timer_replaced, init_repeats, temporary_root, deferred_reply]).
 %% The likeliest loss comes first. `other' stands for the parts that are known to be left out.
--define(RANKS, [bypasses_quorate, calls_its_caller, monitors_tree, own_pid, own_reference, other,
-                init_repeats, init_timer_replaced, local_dispatch, sends_before_restore,
-                fresh_init_sends, temporary_root, deferred_reply, calls_tree, wakes_forever,
-                process_alive, state_from_outside, reads_configuration, partitions]).
+-define(RANKS, [bypasses_quorate, calls_its_caller, monitors_tree, own_pid, own_reference,
+                looked_up_pid, other, init_repeats, init_timer_replaced, local_dispatch,
+                sends_before_restore, fresh_init_sends, temporary_root, deferred_reply, calls_tree,
+                wakes_forever, process_alive, state_from_outside, reads_configuration, partitions]).
 
 %% @doc Returns all hints of a process. This runs in the wrapper.
 -spec of_process(#proc{}) -> [quorate_tree_value:problem()].
@@ -71,6 +71,9 @@ remedy(own_reference) ->
 remedy(monitors_tree) ->
     "it monitors a process of another tree, so it gets DOWN whenever that tree moves or sleeps; "
     "monitor the pid that a lookup of its name returns";
+remedy(looked_up_pid) ->
+    "it is given a pid from a lookup or start_child, which exits when the sender's node stops; if "
+    "it keeps that pid, pass the key instead, and let it look the key up";
 remedy(init_timer_replaced) ->
     "this timer of init doesn't fire again after a move, because it has started another; if it "
     "must run at each start, use Quorate.Tree.after_start/1";

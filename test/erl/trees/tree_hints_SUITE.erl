@@ -22,7 +22,7 @@ cases() ->
      a_call_in_one_direction, a_sandbox_has_the_same_id,
      a_missing_tree_is_explained, a_fresh_child_sends, a_monitor_of_nodes, a_timer_of_a_task,
      a_loop_wakes_forever, calls_bypass_quorate, remedies_name_the_option, no_false_hints,
-     an_adapter_leaves_waits_out].
+     an_adapter_leaves_waits_out, a_looked_up_pid_is_passed_in].
 
 handles_in_replies(Config) -> on_node(Config, fun() ->
     [both(Reasons, child(a), #{}, [[{keep, x, Step}], {get, x}])
@@ -44,6 +44,12 @@ end).
 a_monitor_of_another_tree(Config) -> on_node(Config, fun() -> with_other(fun(Pid) ->
     both([monitors_tree], child(a), #{}, [[{monitor, Pid}]]),
     both([], child(a), #{}, [[do(fun() -> monitor(process, quorate_tree:whereis_name(other)) end)]])
+end) end).
+
+a_looked_up_pid_is_passed_in(Config) -> on_node(Config, fun() -> with_other(fun(_) ->
+    Given = [{monitor, quorate_tree:whereis_name(other)}],
+    Own = [do(fun() -> monitor(process, quorate_tree:whereis_name(other)) end)],
+    ?assertEqual([[looked_up_pid], []], [check(child(a), ?DURABLE, [Each]) || Each <- [Given, Own]])
 end) end).
 
 a_replaced_timer_of_init(Config) -> on_node(Config, fun() ->
