@@ -38,7 +38,7 @@
 %% `name'; `max_restarts' and `max_seconds', the restart limit of each child;
 %% `extra_arguments', passed before those of a child; `context'; `await_start'; `registry',
 %% `prefix' and `key'; and the options of
-%% {@link quorate:create_sandbox/3}, except `app', `history', `patches' and `timers'.
+%% {@link quorate:create_sandbox/3}, except `history', `patches' and `timers'.
 -type child() :: {child_id(), pid() | restarting | undefined, worker, dynamic}.
 -type reason() :: quorate:reason()
                 | {badarg, supervisor | no_id | {id, quorate_registry:bad_key()}}.
@@ -49,7 +49,7 @@
 -define(LOOKUP_MS, 5000).
 -define(SANDBOX_OPTIONS,
         [resources, rf, mode, durability, profile, priority, timeout, conflict, checkpoint,
-         restarts, sleep_after, placement, allow_move, store, budget, isolation, tree]).
+         restarts, sleep_after, placement, allow_move, store, budget, isolation, tree, app]).
 -define(NAMING_OPTIONS, [registry, prefix, key]).
 -define(OWN_OPTIONS, [name, strategy, max_children, max_restarts, max_seconds, extra_arguments,
                       context, await_start | ?NAMING_OPTIONS]).

@@ -21,7 +21,7 @@ defmodule Quorate.Supervisor do
   The process under the supervisor's name only holds the options. Start it on each node
   that calls `start_child/2`. Options: `:name`; `:max_restarts` and `:max_seconds`, counted
   for each child; `:extra_arguments`; `:context`; `:await_start`; and those of
-  `Quorate.create_sandbox/3`, for all children, except `:app`, `:history`, `:patches` and `:timers`.
+  `Quorate.create_sandbox/3`, for all children, except `:history`, `:patches` and `:timers`.
 
       defmodule MyApp.Tenants do
         use Quorate.Supervisor
