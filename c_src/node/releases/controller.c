@@ -450,7 +450,8 @@ static void judge(struct node *node, struct rollout *rollout,
     if (is_complete) {
         follow_health(node, rollout, deployment);
     }
-    if (is_outage) {
+    /* An outage can't explain the failures of a release that hasn't run. */
+    if (is_outage && mode_may_have_writes(&node->machine, deployment)) {
         rollout->revert_due_ms = node->now_ms + OUTAGE_MS;
     }
     if (!is_complete || is_outage) {

@@ -185,8 +185,8 @@ static void verdicts_wait_for_the_end(void **state)
 }
 
 /* Returns the phase in which a verdict just after an outage leaves it. */
-static enum deployment_phase fail_after_outage(struct fixture *f,
-                                               bool changes_schema)
+static enum deployment_phase
+fail_after_outage(struct fixture *f, bool changes_schema, bool has_begun)
 {
     struct deployment *deployment;
     struct rollout *rollout;
@@ -200,8 +200,10 @@ static enum deployment_phase fail_after_outage(struct fixture *f,
     rollout->survey_ms = f->node->now_ms;
     f->node->releases->pass.due_ms = UINT64_MAX;
     rollout->census.in_database = 1;
+    deployment->sandboxes = has_begun ? 1 : 0;
     assert_false(proposes_a_step(f->node, rollout));
     f->node->has_database = true;
+    deployment->sandboxes = 1;
     rollout->stage.bad_checks = 100;
     assert_true(proposes_a_step(f->node, rollout));
     f->node->has_database = false;
@@ -211,12 +213,19 @@ static enum deployment_phase fail_after_outage(struct fixture *f,
 
 static void an_outage_drops_no_writes(void **state)
 {
-    assert_int_equal(fail_after_outage(*state, true), DEPLOYMENT_OPEN);
+    assert_int_equal(fail_after_outage(*state, true, true), DEPLOYMENT_OPEN);
 }
 
 static void an_outage_allows_a_rollback_without_loss(void **state)
 {
-    assert_int_equal(fail_after_outage(*state, false), DEPLOYMENT_ROLLED_BACK);
+    assert_int_equal(fail_after_outage(*state, false, true),
+                     DEPLOYMENT_ROLLED_BACK);
+}
+
+static void an_outage_excuses_no_later_release(void **state)
+{
+    assert_int_equal(fail_after_outage(*state, true, false),
+                     DEPLOYMENT_REVERTED);
 }
 
 int main(void)
@@ -240,6 +249,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(
             an_outage_allows_a_rollback_without_loss, fixture_alone,
             fixture_close),
+        cmocka_unit_test_setup_teardown(an_outage_excuses_no_later_release,
+                                        fixture_alone, fixture_close),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
