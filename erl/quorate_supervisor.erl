@@ -237,6 +237,7 @@ start_named(Name, Options, {ok, Naming}) ->
         {ok, Pid} ->
             ok = quorate_supervisor_naming:publish(Name, Naming),
             Prefix = quorate_supervisor_naming:prefix_of(Name, Naming),
+            ok = quorate_prefixes:put(Name, Prefix),
             ok = quorate_not_durable:put_supervisor(Name, Prefix, tree_option(Options)),
             {ok, Pid};
         Failure ->

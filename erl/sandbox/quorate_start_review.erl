@@ -49,7 +49,7 @@ verdict() ->
 -spec failures(Tried :: code() | none) ->
           #{code := code(), rows := [quorate_start_failures:row()], loading := non_neg_integer(),
             in_load := [quorate:id()], newer := [quorate_start_failures:row()], age_ms := integer(),
-            skipped := [map()]}.
+            skipped := [map()], prefixes := quorate_prefixes:prefixes()}.
 failures(Tried) ->
     AgeMs = quorate_start_failures:age_ms(), % before the waits, which differ between workers
     Code = quorate_code_identity:get(),
@@ -65,6 +65,7 @@ failures(Tried) ->
               end,
     #{code => Code, rows => Rows, newer => Newer, age_ms => AgeMs, loading => Loading,
       skipped => warning(node(), quorate_server_findings:list(skipped)),
+      prefixes => quorate_prefixes:all(),
       in_load => [Id || {Id, _, Use} <- Late, quorate_server_use:is_loading(Use)]}.
 
 %% @doc Runs on each worker, and returns those of the sandboxes that run there with their states.
@@ -163,7 +164,9 @@ conclude(#{code := Code} = Own, Reports) ->
     {Same, Others} = lists:partition(fun(#{code := Its}) -> Its =:= Code end, Reports),
     Workers = [Node || #{node := Node} <- Same],
     Successors = successors(Own, Reports),
-    Failed = counted(compare(Same, Others), Successors),
+    Prefixes = [Its || #{node := Node, prefixes := Its} <- Reports,
+                       not lists:member(Node, Successors)],
+    Failed = quorate_prefixes:changed(Prefixes) ++ counted(compare(Same, Others), Successors),
     ok = quorate_start_failures:put_review(case quorate_start_failures:list() of
                                                [] -> none;
                                                _ -> {Workers, Successors =:= []}

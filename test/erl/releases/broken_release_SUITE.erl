@@ -23,7 +23,7 @@ all() ->
      beside_earlier_failures, failures_on_another_node_count, other_code_ends_backoffs,
      retry_takes_all, a_crash_is_named, a_tree_is_rolled_back, a_server_is_rolled_back,
      the_rebalancer_avoids_broken_code, a_silent_worker_is_no_evidence,
-     a_skipped_conversion_warns, trees_crash_after_their_start].
+     a_skipped_conversion_warns, trees_crash_after_their_start, a_prefix_is_changed].
 
 init_per_testcase(Case, Config) -> [{context, quorate_ct:start(Case)} | Config].
 
@@ -59,6 +59,22 @@ two_nodes(Config) ->
     Fixed = passes(Config, replace(Config, Broken, fixed, [B])),
     Last = passes(Config, replace(Config, B, fixed, [Fixed])),
     ok = all_answer(Last).
+
+%% The code is the same, so no state is tried.
+a_prefix_is_changed(Config) ->
+    [A, B] = cluster(Config, ["a", "b"], []),
+    true = supervise(A, "room "),
+    _ = passes(Config, B),
+    true = supervise(B, "game "),
+    ok = says(75, ["room \\*", "the prefix of rooms changed to 'game '"],
+              wait(Config, B, "starts")),
+    ok = quorate_ct:call(B, gen_server, stop, [rooms]),
+    true = supervise(B, "room "),
+    _ = passes(Config, B).
+
+supervise(Node, Prefix) ->
+    Options = #{name => rooms, registry => quorate_tree, prefix => Prefix},
+    on(Node, fun() -> {ok, Pid} = quorate_supervisor:start_link(Options), unlink(Pid) end).
 
 %% The releases differ only in the attribute `vsn'.
 a_tree_is_rolled_back(Config) ->
