@@ -18,12 +18,16 @@
 
 %% Processes
 
-%% @doc Returns what a process is that was spawned with this call.
--spec spawned({module(), atom(), [term()]}) -> server | task | {module(), atom()}.
+%% @doc Returns what a process is that was spawned with this call. A `detached' server has a name
+%% and no link, so it can be in use although nothing in the tree leads to it.
+-spec spawned({module(), atom(), [term()]}) -> server | detached | task | {module(), atom()}.
 spawned({proc_lib, init_p, [_, _, Module, Name, Args]}) -> spawned({Module, Name, Args});
 spawned({proc_lib, init_p, [_, _, Fun]}) -> spawned({erlang, apply, [Fun, []]});
 spawned({erlang, apply, [Fun, _]}) when is_function(Fun) ->
     {element(2, erlang:fun_info(Fun, module)), element(2, erlang:fun_info(Fun, name))};
+spawned({gen, init_it, [_, _, self, _Name, Module, _, _]})
+  when Module =/= quorate_tree_name_table ->
+    detached;
 spawned({gen, init_it, _}) -> server;
 spawned({'Elixir.Task.Supervised', _, _}) -> task;
 spawned({Module, Name, _}) -> {Module, Name}.

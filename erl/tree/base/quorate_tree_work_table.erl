@@ -4,12 +4,13 @@
 %% collector fills the table from its trace, so it also has those to which no link, monitor or state
 %% leads. What such a process starts in turn has the same owner.
 %%
-%% The rows are `{{Owner, Pid}, Began, Function}' and `{Pid, Owner}'. Without a collector there is
-%% no table.
+%% The rows are `{{Owner, Pid}, Began, Function}' and `{Pid, Owner}'. A detached server is no work,
+%% so its rows have the keys `{{detached, Owner}, Pid}' and `{detached, Pid}'. Without a collector
+%% there is no table.
 -module(quorate_tree_work_table).
 
 -export([new/0, event/1, remove/1, is_empty/0]).
--export([of_owner/1, running/1, owner/1, is_running/1]).
+-export([of_owner/1, running/1, detached/1, owner/1, is_running/1]).
 
 -export_type([row/0]).
 
@@ -31,6 +32,8 @@ event({_, Parent, spawn, Pid, Call, Now}) ->
     case {quorate_tree_runtime:spawned(Call), owner(Pid)} of
         {task, none} ->
             add(Pid, Parent, Now, task);
+        {detached, _} ->
+            add_detached(Pid, {detached, owner_for(Parent)});
         {{Module, Name}, none} ->
             case atom_to_binary(Module) of
                 <<"quorate_", _/binary>> -> ok;
@@ -53,7 +56,8 @@ event(_) ->
 
 -spec remove(pid()) -> ok.
 remove(Pid) ->
-    _ = [ets:delete(?MODULE, {Owner, Pid}) || {_, Owner} <- ets:take(?MODULE, Pid)],
+    _ = [ets:delete(?MODULE, {Owner, Pid}) || Key <- [Pid, {detached, Pid}],
+                                              {_, Owner} <- ets:take(?MODULE, Key)],
     ok.
 
 -spec is_empty() -> boolean().
@@ -70,6 +74,15 @@ of_owner(Owner) ->
 
 -spec running(Owner :: pid()) -> [row()].
 running(Owner) -> [Row || {Pid, _, _} = Row <- of_owner(Owner), is_running(Pid)].
+
+%% @doc Lists the named, unlinked servers that the owner has started, unless the tree carries them.
+-spec detached(Owner :: pid()) -> [pid()].
+detached(Owner) ->
+    try ets:select(?MODULE, [{{{{detached, Owner}, '$1'}}, [], ['$1']}]) of
+        Pids -> lists:filter(fun is_running/1, Pids)
+    catch
+        error:badarg -> []
+    end.
 
 -spec owner(pid()) -> pid() | none.
 owner(Pid) ->
@@ -90,11 +103,19 @@ is_running(Ref) -> quorate_tree_runtime:socket(Ref) =:= open.
 
 %% Internals
 
+owner_for(Starter) ->
+    case owner(Starter) of
+        none -> Starter;
+        Above -> Above
+    end.
+
+add_detached(Pid, Owner) ->
+    _ = quorate_remote:monitor(Pid, {?MODULE, Pid}),
+    true = ets:insert(?MODULE, [{{Owner, Pid}}, {{detached, Pid}, Owner}]),
+    ok.
+
 add(Pid, Starter, Began, Function) ->
-    Owner = case owner(Starter) of
-                none -> Starter;
-                Above -> Above
-            end,
+    Owner = owner_for(Starter),
     _ = case owner(Pid) of
             none -> quorate_remote:monitor(Pid, {?MODULE, Pid});
             Earlier -> ets:delete(?MODULE, {Earlier, Pid})

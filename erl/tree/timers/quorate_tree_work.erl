@@ -43,10 +43,10 @@ read(Running, {Links, Mail}, #known{durable = #{links := FirstLinks, sockets := 
                          is_of_init => Began < Known#known.hooked
                                            orelse lists:member(Handle, FirstLinks)}
                end,
+    Holders = [Pid || Pid <- Data, #{Pid := {Began, _}} <- [Rows], Began > Known#known.hooked]
+        ++ (quorate_tree_work_table:detached(self()) -- map_get(made, Known#known.durable)),
     {lists:map(Describe, Handles) ++ requests(Running),
-     lists:usort([{spawned_holder, []} || Pid <- Data, not is_map_key(Pid, Linked),
-                                          #{Pid := {Began, _}} <- [Rows],
-                                          Began > Known#known.hooked])}.
+     lists:usort([{spawned_holder, []} || Pid <- Holders, not is_map_key(Pid, Linked)])}.
 
 %% @doc Returns whether the target of a link or monitor is work of the calling server, or has ended.
 -spec is_own(term()) -> boolean().

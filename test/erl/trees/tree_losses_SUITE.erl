@@ -15,7 +15,8 @@
 cases() ->
     [a_missing_hook_is_put_back, a_crash_without_the_hook, an_absent_process_is_reported,
      a_generator_continues, an_heir_is_reported, what_a_machine_hides_is_reported,
-     an_isolated_value_is_checked, hidden_fields_stay_hidden, a_durable_tree_cannot_be_saved].
+     an_isolated_value_is_checked, hidden_fields_stay_hidden, a_durable_tree_cannot_be_saved,
+     an_unlinked_server_is_reported].
 
 a_missing_hook_is_put_back(Config) -> on_node(Config, fun() ->
     create([dynamic(pool, transient), dynamic(once, temporary)]),
@@ -90,6 +91,18 @@ an_heir_is_reported(Config) -> on_node(Config, fun() ->
     ?assertEqual([], hints()),
     {ok, ok} = saved(a, fun(_) -> New(later) end),
     ?assertEqual([{[a], heir}], hints())
+end).
+
+%% Only the server of `kept' is carried, since `init' has put its pid into the state.
+an_unlinked_server_is_reported(Config) -> on_node(Config, fun() ->
+    Start = fun(Name) -> {ok, Pid} = gen_statem:start({local, Name}, ?MODULE, [], []), Pid end,
+    ct_trees:create([server(kept, fun() -> Start(kept_board) end),
+                     server(early, fun() -> Start(early_board), 0 end), server(late, 0)],
+                    #{tree => #{durable => true}}),
+    {ok, ok} = saved(late, fun(_) -> Start(late_board), 1 end),
+    ?assertEqual([{[early], spawned_holder}, {[late], spawned_holder}], lists:sort(hints())),
+    {ok, ok} = saved(late, fun(_) -> gen_statem:stop(late_board) end),
+    ?assertEqual([{[early], spawned_holder}], hints())
 end).
 
 what_a_machine_hides_is_reported(Config) -> on_node(Config, fun() ->
