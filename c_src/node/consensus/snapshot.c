@@ -246,7 +246,7 @@ void consensus_replace_snapshot(struct node *node)
     }
 }
 
-/* A start refuses a gap between segments, so even those that are kept for slow
+/* Segments before a gap are useless, so even those that are kept for slow
  * members are removed. If that wasn't enough, it takes a newer snapshot. */
 void consensus_replace_segments(struct node *node)
 {

@@ -342,15 +342,53 @@ static int walk_file(struct wal_walk *walk, struct wal_scan *scan, bool is_last,
     return rv;
 }
 
+/* Returns whether the snapshot has all entries before this file. */
+static bool is_covered_before(const struct wal_walk *walk, uint64_t number)
+{
+    struct wal_segment_header header;
+    struct wal_scan scan;
+    bool is_covered;
+
+    if (!walk->is_cover_known || walk->covered == 0 ||
+        wal_scan_open(walk->dir_fd, number, &scan) != 0) {
+        return false;
+    }
+    is_covered =
+        scan.size >= WAL_SEGMENT_HEADER_SIZE &&
+        wal_segment_header_decode(bytes_of(scan.data, WAL_SEGMENT_HEADER_SIZE),
+                                  &header) == 0 &&
+        header.last_index <= walk->covered;
+    wal_scan_close(&scan);
+    return is_covered;
+}
+
+/* Returns the position of the first file to read. Somebody may have put an old
+ * file back after the log has removed its successors. */
+static size_t find_first(const struct wal_walk *walk,
+                         const struct numbers *numbers)
+{
+    size_t first = 0;
+
+    for (size_t i = 1; i < numbers->count; i++) {
+        if (numbers->items[i] != numbers->items[i - 1] + 1 &&
+            is_covered_before(walk, numbers->items[i])) {
+            first = i;
+        }
+    }
+    return first;
+}
+
 static int walk_files(struct wal_walk *walk, const struct numbers *numbers,
                       const struct wal_visitor *visitor)
 {
-    for (size_t i = 0; i < numbers->count; i++) {
+    size_t first = find_first(walk, numbers);
+
+    for (size_t i = first; i < numbers->count; i++) {
         bool is_last = i + 1 == numbers->count;
         struct wal_scan scan;
         int rv;
 
-        if (i > 0 && numbers->items[i] != numbers->items[i - 1] + 1) {
+        if (i > first && numbers->items[i] != numbers->items[i - 1] + 1) {
             return fail(walk, numbers->items[i - 1] + 1, 0,
                         "the file is missing");
         }

@@ -9,7 +9,8 @@
  *   only records of the same write follow  torn if a disk sector of it was
  *     (never reported as done, if torn)    never written, else damage
  *
- * The first files may be missing if a snapshot covers their entries. */
+ * The first files may be missing if a snapshot covers their entries. Those of
+ * them that remain before a gap are ignored. */
 #ifndef QUORATE_STORE_WAL_WAL_WALK_H
 #define QUORATE_STORE_WAL_WAL_WALK_H
 

@@ -145,6 +145,32 @@ static void nothing_may_be_missing_behind_the_snapshot(void **state)
     assert_suffix(fixture, 100);
 }
 
+static void files_before_a_covered_gap_are_ignored(void **state)
+{
+    struct fixture *fixture = *state;
+    char path[128];
+
+    open_small(fixture);
+    submit(fixture, 100);
+    fixture_close(fixture);
+    for (uint64_t number = 2; number <= 4; number += 2) {
+        fixture_path(fixture, number, path, sizeof(path));
+        assert_int_equal(unlink(path), 0);
+    }
+    fixture->covered = 45;
+    open_small(fixture);
+    assert_suffix(fixture, 100);
+    assert_int_equal(wal_oldest_segment(fixture->wal), 5);
+    submit(fixture, 30);
+    /* The snapshot lacks only the last entry of the gap. */
+    fixture->covered = fixture->recovery.entries[0].index - 2;
+    fixture_close(fixture);
+    assert_err(fixture_open(fixture), ERR_CORRUPT);
+    fixture->covered++;
+    open_small(fixture);
+    assert_suffix(fixture, 130);
+}
+
 static void the_hard_state_outlives_the_records_that_set_it(void **state)
 {
     struct fixture *fixture = *state;
@@ -259,6 +285,7 @@ static void a_power_cut_at_any_call_leaves_a_log(void **state)
     struct fixture *fixture = *state;
     int status = CRASH_EXIT;
     uint64_t left;
+    uint64_t first;
     uint64_t last = 0;
 
     for (left = 0; status == CRASH_EXIT; left++) {
@@ -279,7 +306,9 @@ static void a_power_cut_at_any_call_leaves_a_log(void **state)
         assert_int_equal(waitpid(child, &status, 0), child);
         assert_true(WIFEXITED(status));
         status = WEXITSTATUS(status);
+        find_files(fixture, &first, &last);
         open_small(fixture);
+        assert_int_equal(wal_oldest_segment(fixture->wal), first); /* no gap */
         last = fixture->recovery.last_index;
         assert_true(last >= 60);
         assert_suffix(fixture, last);
@@ -303,6 +332,7 @@ int main(void)
         TEST(covered_files_go_and_the_rest_keeps_its_indexes),
         TEST(the_last_file_stays_whatever_is_covered),
         TEST(nothing_may_be_missing_behind_the_snapshot),
+        TEST(files_before_a_covered_gap_are_ignored),
         TEST(the_hard_state_outlives_the_records_that_set_it),
         TEST(a_base_makes_what_was_before_void),
         TEST(a_power_cut_at_any_call_leaves_a_log),
