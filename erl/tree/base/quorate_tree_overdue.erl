@@ -52,7 +52,21 @@ is_starting(Pid) ->
         undefined -> false
     end.
 
+%% Pids and references differ between starts.
 drop(Messages) ->
-    Until = quorate_deadline:in(?WAIT_MS),
-    lists:foreach(fun(Message) -> receive Message -> ok after quorate_deadline:left(Until) -> ok end
-                  end, Messages).
+    drop(lists:map(fun quorate_tree_terms:mask/1, Messages), quorate_deadline:in(?WAIT_MS)).
+
+drop(Masked, Until) ->
+    HasTime = quorate_deadline:left(Until) > 0,
+    Mail = lists:filter(fun quorate_tree_otp:is_mail/1, quorate_tree_mailbox:messages()),
+    case lists:foldl(fun drop_if_listed/2, Masked, Mail) of
+        [_ | _] = Missing when HasTime -> receive after 1 -> drop(Missing, Until) end;
+        _ -> ok
+    end.
+
+drop_if_listed(Message, Masked) ->
+    Mask = quorate_tree_terms:mask(Message),
+    case lists:member(Mask, Masked) of
+        true -> receive Message -> lists:delete(Mask, Masked) end;
+        false -> Masked
+    end.

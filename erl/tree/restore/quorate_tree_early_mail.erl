@@ -8,6 +8,7 @@
 -export([overdue/2, freeze/3]).
 
 -include("../quorate_tree.hrl").
+-include("../quorate_tree_waits.hrl").
 
 %% All that these turns change is overwritten.
 -define(TURNS_MS, 2000).
@@ -20,8 +21,8 @@
 overdue({?TAG, _, #{root := #{pending := Items, body := _} = Root}},
         #{durable := true} = Options) ->
     Soon = os:system_time(millisecond) + ?ROUNDED_MS,
-    Due = [Packed || {How, At, _, Packed} <- Items,
-                     How =:= mail orelse (How =:= send_after andalso At =< Soon)],
+    Due = [{How, Packed} || {How, At, _, Packed} <- Items,
+                     How =:= mail orelse (?IS_TIMER(How) andalso At =< Soon)],
     case Due =/= [] andalso is_restored(Root, Options) andalso is_plain(Root) of
         true -> deadlines(Due, quorate_tree_waits_stored:history(Root));
         false -> []
@@ -65,11 +66,18 @@ is_plain(#{body := Body} = Entry) ->
                           Made -- quorate_tree_waits_stored:references(Entry)).
 
 deadlines(Due, #{init := OfInit} = History) ->
-    [Message || Packed <- Due, Message <- [quorate_tree_handles:unpack(Packed, #{})],
-                Kind <- [quorate_tree_init_timers:kind(Message)], lists:keymember(Kind, 1, OfInit),
+    [Message || {How, Packed} <- Due,
+                Message <- [as_received(How, quorate_tree_handles:unpack(Packed, #{}))],
+                Kind <- [kind(Message)], lists:keymember(Kind, 1, OfInit),
                 not quorate_tree_init_timers:is_loop(Kind, History)];
 deadlines(_, _) ->
     [].
+
+as_received(start_timer, Message) -> {timeout, make_ref(), Message};
+as_received(_, Message) -> Message.
+
+kind({timeout, Ref, Message}) when is_reference(Ref) -> quorate_tree_init_timers:kind(Message);
+kind(Message) -> quorate_tree_init_timers:kind(Message).
 
 ask(Procs, Fun, Until) ->
     Pids = [Pid || #proc{pid = Pid} <- Procs],

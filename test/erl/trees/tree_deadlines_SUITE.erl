@@ -10,7 +10,9 @@
 
 -include("ct_trees.hrl").
 
-cases() -> [a_timer_of_no_time, a_message_instead_of_the_timer, check_sees_an_unheard_broadcast].
+cases() ->
+    [a_timer_of_no_time, a_message_instead_of_the_timer, a_message_with_a_reference_and_a_pid,
+     check_sees_an_unheard_broadcast].
 
 init_per_testcase(_, Config) ->
     ok = ct_elixir:load(Config),
@@ -28,6 +30,11 @@ a_message_instead_of_the_timer(Config) -> on_node(Config, fun() ->
     closes_once({via, Registry, {auctions, <<"tree">>}}, fun() -> self() ! close end)
 end).
 
+a_message_with_a_reference_and_a_pid(Config) -> on_node(Config, fun() ->
+    Set = fun(Ms) -> erlang:start_timer(Ms, self(), {close, self()}) end,
+    closes_once({via, quorate_tree, "tree"}, Set, fun() -> Set(0) end)
+end).
+
 check_sees_an_unheard_broadcast(Config) -> on_node(Config, fun() ->
     Announce = fun() -> 'Elixir.Registry':dispatch(topics, news, fun(_) -> ok end) end,
     Start = {gen_server, start_link, [?MODULE, {Announce, none}, []]},
@@ -35,12 +42,15 @@ check_sees_an_unheard_broadcast(Config) -> on_node(Config, fun() ->
     ?assertMatch([_], [Hint || #{reason := sends_before_restore} = Hint <- Hints])
 end).
 
-%% The bid brings the deadline forward, and the first server is lost before it can close.
 closes_once(Name, WhenLate) ->
+    closes_once(Name, fun(Ms) -> erlang:send_after(Ms, self(), close) end, WhenLate).
+
+%% The bid brings the deadline forward, and the first server is lost before it can close.
+closes_once(Name, Set, WhenLate) ->
     {Test, Starts} = {self(), atomics:new(1, [])},
     Begin = fun() ->
                     case atomics:add_get(Starts, 1, 1) of
-                        1 -> erlang:send_after(3600000, self(), close);
+                        1 -> Set(3600000);
                         _ -> _ = WhenLate(), timer:sleep(5)
                     end
             end,
@@ -52,7 +62,7 @@ closes_once(Name, WhenLate) ->
             end,
     ct_trees:create({gen_server, start_link, [Name, ?MODULE, {Begin, Close}, []]},
                     #{tree => #{durable => true}}),
-    {ok, ok} = ct_trees:saved([], {bid, 7}),
+    {ok, ok} = ct_trees:saved([], {bid, 7, Set}),
     ?assertEqual([7], receive {closed, Bids} -> Bids after 30000 -> none end),
     ct_releases:await_status(tree, not_found).
 
@@ -64,10 +74,12 @@ init({Begin, Close}) ->
 
 handle_continue(Begin, {none, Bids}) -> {noreply, {Begin(), Bids}}.
 
-handle_call({bid, Bid}, _, {Timer, Bids}) ->
+handle_call({bid, Bid, Set}, _, {Timer, Bids}) ->
     _ = erlang:cancel_timer(Timer),
-    {reply, ok, {erlang:send_after(3000, self(), close), [Bid | Bids]}}.
+    {reply, ok, {Set(3000), [Bid | Bids]}}.
 
+handle_info({timeout, _, {close, _}}, State) ->
+    handle_info(close, State);
 handle_info(close, {_, Bids} = State) ->
     _ = (get('$close'))(Bids),
     {stop, normal, State}.
