@@ -5,7 +5,7 @@
 -module(quorate_tree_host).
 
 -export([new/1, own/0, started/2, write/3, tell/2, note/2, reply/3, name/1, processes/1]).
--export([is_isolated/0, fits/1, too_large/1, has_lease/1]).
+-export([is_isolated/0, fits/1, too_large/1, has_lease/1, has_failed_start/1]).
 
 -export_type([host/0, event/0]).
 
@@ -127,6 +127,11 @@ reply(_, Result, _) ->
 -spec has_lease(host()) -> boolean().
 has_lease({worker, _}) -> quorate_lease_end:is_ahead() orelse is_pid(whereis(quorate_local));
 has_lease(_) -> true.
+
+%% @doc Returns whether the tree's last start on this node has failed.
+-spec has_failed_start(host()) -> boolean().
+has_failed_start({worker, Id}) -> quorate_start_failures:has(Id);
+has_failed_start(_) -> false.
 
 -spec name(host()) -> unicode:chardata().
 name({_, Id}) -> quorate_log:text(Id);

@@ -10,7 +10,7 @@
 %% '''
 -module(quorate_tree_restore).
 
--export([mute/2, start/3, restore/1, release/1]).
+-export([mute/3, start/3, restore/1, release/1]).
 
 -include("../quorate_tree.hrl").
 
@@ -20,12 +20,15 @@
 
 %% @doc Runs in the wrapper, before the start function. Siblings may find each other by their `pg'
 %% groups while they start, so only a single server leaves those.
--spec mute(quorate_tree_value:value(), quorate_tree_spec:options()) -> ok.
-mute({?TAG, _, #{root := Entry}}, Options) ->
+-spec mute(quorate_tree_value:value(), quorate_tree_spec:options(), quorate_tree_host:host()) -> ok.
+mute({?TAG, _, #{root := Entry}}, Options, Host) ->
+    Kinds = [key | [group || not is_map_key(children, Entry)]],
     case subscribers(Entry, Options) of
-        [] -> ok;
-        Modules when is_map_key(children, Entry) -> quorate_tree_collector:mute({Modules, [key]});
-        Modules -> quorate_tree_collector:mute({Modules, [key, group]})
+        [] ->
+            ok;
+        Modules ->
+            MayHide = not quorate_tree_host:has_failed_start(Host),
+            quorate_tree_collector:mute({Modules, Kinds, MayHide})
     end.
 
 %% @doc Returns the records of a tree that has just started, once it has its state.

@@ -7,6 +7,7 @@
 %% leave each subscription that the trace shows, and the restore begins by joining again. The trace
 %% omits both. A server leaves only once `init' has returned, so meanwhile the collector hides it
 %% from the dispatchers of a `Registry'. A broadcast that is quicker than the trace gets through.
+%% An `init' may wait for a broadcast, so nothing is hidden after a failed start.
 -module(quorate_tree_muting).
 
 -export([new/0, start/3, event/3, finish/2]).
@@ -16,10 +17,10 @@
 
 -include("../quorate_tree_waits.hrl").
 
--type plan() :: {[module()], [quorate_tree_subscriptions:kind()]}.
+-type plan() :: {[module()], [quorate_tree_subscriptions:kind()], MayHide :: boolean()}.
 
 -record(muting, {trees = #{} :: #{Wrapper :: pid() => {plan(), Servers :: [pid()]}},
-                 servers = #{} :: #{pid() => [quorate_tree_subscriptions:kind()]}}).
+                 servers = #{} :: #{pid() => plan()}}).
 
 -opaque muting() :: #muting{}.
 
@@ -47,9 +48,10 @@ event({_, Pid, spawned, _, Call, _}, _, #muting{trees = Trees} = Muting) when ma
 event({_, Pid, return_from, {Module, _, _}, _, Now}, Events, #muting{servers = Servers} = Muting)
   when is_map_key(Pid, Servers), Module =:= pg orelse Module =:= 'Elixir.Registry' ->
     #events{waits = Waits} = maps:get(Pid, Events, #events{}),
-    _ = [mute(Pid, Place, Wait)
+    {_, Kinds, MayHide} = map_get(Pid, Servers),
+    _ = [mute(Pid, Place, Wait, MayHide)
          || {Place, #wait{detail = {Kind, _}, began = Began} = Wait} <- maps:to_list(Waits),
-            Began =:= Now, lists:member(Kind, map_get(Pid, Servers)),
+            Began =:= Now, lists:member(Kind, Kinds),
             quorate_tree_subscriptions:is_outside(Kind, Place, Pid)],
     Muting;
 event({_, Pid, call, {quorate_tree_trace, mark, _}, {restored, _}, _}, _, Muting) ->
@@ -84,11 +86,11 @@ unmute() ->
 
 %% Internals
 
-add(Pid, Module, [{Wrapper, {{Modules, Kinds} = Plan, Pids}}], Muting) ->
+add(Pid, Module, [{Wrapper, {{Modules, _, _} = Plan, Pids}}], Muting) ->
     #muting{trees = Trees, servers = Servers} = Muting,
     case lists:member(Module, Modules) of
         true -> #muting{trees = Trees#{Wrapper := {Plan, [Pid | Pids]}},
-                        servers = Servers#{Pid => Kinds}};
+                        servers = Servers#{Pid => Plan}};
         false -> Muting
     end;
 add(_, _, _, Muting) ->
@@ -96,10 +98,10 @@ add(_, _, _, Muting) ->
 
 send(Pid, Fun) -> quorate_tree_otp:send_function(Pid, fun(State) -> ok = Fun(), State end).
 
-mute(Pid, Place, #wait{detail = {key, {registered, Value}}}) ->
+mute(Pid, Place, #wait{detail = {key, {registered, Value}}}, true) ->
     ok = quorate_tree_runtime:hide_registration(Pid, Place, Value),
     send(Pid, fun() -> leave_hidden(Place, Value) end);
-mute(Pid, Place, Wait) ->
+mute(Pid, Place, Wait, _) ->
     send(Pid, fun() -> leave_visible(Place, Wait) end).
 
 %% If the restore has come first, only a new registration makes the server visible again.

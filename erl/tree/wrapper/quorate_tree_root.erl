@@ -123,9 +123,9 @@ call_start(#wrapper{start = {Module, Function, Args}, options = Options}) ->
         false -> apply(Module, Function, Args)
     end.
 
-start(Stored, Empty, Wrapper) ->
-    ok = quorate_tree_restore:mute(Wrapper#wrapper.saved, Wrapper#wrapper.options),
-    Overdue = quorate_tree_early_mail:overdue(Wrapper#wrapper.saved, Wrapper#wrapper.options),
+start(Stored, Empty, #wrapper{saved = Saved, options = Options, host = Host} = Wrapper) ->
+    ok = quorate_tree_restore:mute(Saved, Options, Host),
+    Overdue = quorate_tree_early_mail:overdue(Saved, Options),
     try quorate_tree_overdue:during(Overdue, fun() -> call_start(Wrapper) end) of
         {ok, Root} when node(Root) =:= node() -> restore(Root, Stored, Empty, Wrapper);
         {ok, Root, _} when node(Root) =:= node() -> restore(Root, Stored, Empty, Wrapper);

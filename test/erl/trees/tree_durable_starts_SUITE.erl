@@ -16,7 +16,7 @@
 
 cases() ->
     [topics_wait_for_the_restore, groups_wait_for_the_restore, siblings_find_a_group,
-     a_slow_init_gets_no_broadcasts,
+     a_slow_init_gets_no_broadcasts, an_init_that_needs_its_subscription,
      an_unlinked_task_of_init, work_outlasts_a_normal_exit, lost_handlers_are_set_aside].
 
 init_per_testcase(_, Config) ->
@@ -55,6 +55,20 @@ a_slow_init_gets_no_broadcasts(Config) -> on_node(Config, fun() ->
          ?assertEqual(1, state([])),
          ?assertEqual(Values, lists:sort(Subscribed()))
      end || Registry <- [topics, parted], Values <- [[nil], [nil, nil], [a, b]]]
+end).
+
+an_init_that_needs_its_subscription(Config) -> on_node(Config, fun() ->
+    Init = fun() ->
+                   {ok, _} = ?REGISTRY:register(topics, prices, nil),
+                   ok = quorate_tree_collector:await_events(),
+                   _ = [Pid ! {price, 0} || {Pid, _} <- ?REGISTRY:lookup(topics, prices)],
+                   receive {price, Price} -> Price after 0 -> exit(no_price) end
+           end,
+    create(server(root, Init), ?DURABLE),
+    {ok, 1} = saved([], add),
+    true = ct_trees:sleep(),
+    ?awaitMatch({ok, 1}, saved([], get)),
+    ?assertMatch([_], ?REGISTRY:lookup(topics, prices))
 end).
 
 groups_wait_for_the_restore(Config) -> on_node(Config, fun() ->
