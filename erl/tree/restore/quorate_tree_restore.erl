@@ -22,7 +22,10 @@
 %% groups while they start, so only a single server leaves those.
 -spec mute(quorate_tree_value:value(), quorate_tree_spec:options(), quorate_tree_host:host()) -> ok.
 mute({?TAG, _, #{root := Entry}}, Options, Host) ->
-    Kinds = [key | [group || not is_map_key(children, Entry)]],
+    Kinds = case Entry of
+                #{children := _} -> [key];
+                #{} -> [key, group]
+            end,
     case subscribers(Entry, Options) of
         [] ->
             ok;

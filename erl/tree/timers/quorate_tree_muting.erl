@@ -115,9 +115,12 @@ leave_hidden({Registry, Key} = Place, Value) ->
     end.
 
 leave_visible(Place, Wait) ->
-    case get(?KEY) =/= unmuted andalso quorate_tree_subscriptions:read(#{Place => Wait}) of
-        #{Place := #wait{detail = Detail}} -> leave(Place, Detail);
-        _ -> ok
+    case get(?KEY) of
+        unmuted ->
+            ok;
+        _ ->
+            maps:foreach(fun(_, #wait{detail = Detail}) -> leave(Place, Detail) end,
+                         quorate_tree_subscriptions:read(#{Place => Wait}))
     end.
 
 %% The link to a registry stays, so that it still counts as made by `init'.
