@@ -24,7 +24,7 @@
 mute({?TAG, _, #{root := Entry}}, Options, Host) ->
     Kinds = case Entry of
                 #{children := _} -> [key];
-                #{} -> [key, group]
+                _ -> [key, group]
             end,
     case subscribers(Entry, Options) of
         [] ->
