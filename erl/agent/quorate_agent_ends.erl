@@ -93,8 +93,7 @@ end_leased(Why, #state{table = Table, fence = Fence} = State) ->
     State1 = lists:foldl(fun(Entry, S) ->
                                  quorate_agent_reports:tell_asked(failed, killed, Entry, S)
                          end, State, Entries),
-    ok = log_unsaved("the lease expired while this node was stopping",
-                     [Entry || State#state.leave_until =/= undefined, Entry <- Entries]),
+    ok = log_expired(Entries, State),
     ok = delete(Entries),
     %% A node that stops or merges has handed over its sandboxes, and gives its lease back.
     Level = case {State#state.serves, Entries} of
@@ -133,6 +132,13 @@ log_unsaved(Why, Entries) ->
     end.
 
 %% Internals
+
+log_expired(Entries, #state{leave_until = undefined}) ->
+    IsFailing = fun(#{id := Id}) -> quorate_checkpoint_health:is_failing(Id) end,
+    log_unsaved("the lease expired while their checkpoints were failing; their timers of that "
+                "time fire again", lists:filter(IsFailing, Entries));
+log_expired(Entries, _) ->
+    log_unsaved("the lease expired while this node was stopping", Entries).
 
 log_ids(_, 0) ->
     ok;

@@ -16,7 +16,8 @@ all() ->
      lease_lost_kills_and_attaches_anew, greater_epoch_replaces_what_runs,
      claim_of_an_older_lease_is_not_started, writes_are_numbered, stale_checkpoint_kills,
      planned_stop_hands_over, call_goes_to_another_member, unknown_messages_change_nothing,
-     agent_that_crashed_leaves_nothing_running, a_name_in_use_is_logged_once].
+     agent_that_crashed_leaves_nothing_running, a_name_in_use_is_logged_once,
+     lost_changes_are_logged].
 
 init_per_testcase(_, Config) -> ct_agent:set_up(Config).
 
@@ -281,6 +282,23 @@ a_name_in_use_is_logged_once(Config) ->
     receive {logged, More} -> ct:fail(More) after 0 -> ok end,
     ok = quorate_member_double:set(double(Config), #{attach => true}),
     ok = quorate_agent:await_attached(?WAIT_MS).
+
+%% An outage of the store can fail the checkpoints first, and end the lease later.
+lost_changes_are_logged(Config) ->
+    _ = start(Config),
+    Failing = #{checkpoint => #{interval => 10, callback => {erlang, error}}},
+    _ = running(Config, with_options(11, Failing)),
+    true = quorate_ct:await(failing, fun() -> quorate_checkpoint_health:is_failing(?ID) end),
+    ok = logger:add_handler(?MODULE, ?MODULE, #{config => self(), level => error}),
+    try
+        _ = ct_agent:lose_lease(Config),
+        ?assertNotEqual(nomatch, string:find(logged(), "their checkpoints were failing")),
+        ?assertNotEqual(nomatch, string:find(logged(), ?ID))
+    after
+        logger:remove_handler(?MODULE)
+    end.
+
+log(Event, #{config := Test}) -> Test ! {logged, logger_formatter:format(Event, #{})}.
 
 logged() ->
     receive {logged, Text} -> Text after ?WAIT_MS -> ct:fail(not_logged) end.
