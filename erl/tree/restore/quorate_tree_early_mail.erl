@@ -22,7 +22,7 @@ overdue({?TAG, _, #{root := #{pending := Items, body := _} = Root}},
         #{durable := true} = Options) ->
     Soon = os:system_time(millisecond) + ?ROUNDED_MS,
     Due = [{How, Packed} || {How, At, _, Packed} <- Items,
-                     How =:= mail orelse (?IS_TIMER(How) andalso At =< Soon)],
+                            How =:= mail orelse (?IS_TIMER(How) andalso At =< Soon)],
     case Due =/= [] andalso is_restored(Root, Options) andalso is_plain(Root) of
         true -> deadlines(Due, quorate_tree_waits_stored:history(Root));
         false -> []
