@@ -204,6 +204,9 @@ handle_info({{quorate_tree_work_table, Pid}, _, _, _, _}, #state{observers = Obs
     Ms = case map_size(Observers) of 0 -> ?USUAL_MS; _ -> ?ANSWER_MS end,
     _ = erlang:send_after(Ms, self(), {forget_work, Pid}),
     {noreply, State};
+handle_info({quorate_tree_muting, Server}, State) ->
+    ok = quorate_tree_muting:timeout(Server, State#state.muting),
+    {noreply, State};
 handle_info({forget_work, Pid}, State) ->
     ok = quorate_tree_work_table:remove(Pid),
     {noreply, State};

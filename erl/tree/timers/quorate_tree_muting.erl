@@ -7,10 +7,11 @@
 %% leave each subscription that the trace shows, and the restore begins by joining again. The trace
 %% omits both. A server leaves only once `init' has returned, so meanwhile the collector hides it
 %% from the dispatchers of a `Registry'. A broadcast that is quicker than the trace gets through.
-%% An `init' may wait for a broadcast, so nothing is hidden after a failed start.
+%% An `init' may wait for a broadcast, so a server that stays hidden for too long is killed, and
+%% nothing is hidden after a failed start.
 -module(quorate_tree_muting).
 
--export([new/0, start/3, event/3, finish/2]).
+-export([new/0, start/3, event/3, timeout/2, finish/2]).
 -export([unmute/0]).
 
 -export_type([muting/0, plan/0]).
@@ -26,6 +27,7 @@
 
 %% The subscriptions that the server has left, or `unmuted'.
 -define(KEY, '$quorate_tree_muting').
+-define(HIDDEN_MS, 20000).
 
 %% In the collector
 
@@ -58,6 +60,21 @@ event({_, Pid, call, {quorate_tree_trace, mark, _}, {restored, _}, _}, _, Muting
     Muting#muting{servers = maps:remove(Pid, Muting#muting.servers)};
 event(_, _, Muting) ->
     Muting.
+
+%% @doc Handles the message `{quorate_tree_muting, Server}'.
+-spec timeout(Server :: pid(), muting()) -> ok.
+timeout(Pid, #muting{servers = Servers}) ->
+    case is_map_key(Pid, Servers) andalso is_process_alive(Pid) of
+        true ->
+            {Module, _, _} = proc_lib:translate_initial_call(Pid),
+            true = exit(Pid, kill),
+            logger:warning("quorate: a server of ~0tp is killed, because it still starts ~b ms "
+                           "after subscribing, and may wait for a broadcast that it can't get "
+                           "before its restore. Its saved state is intact; move that wait to the "
+                           "message of Quorate.Tree.after_start/1", [Module, ?HIDDEN_MS]);
+        false ->
+            ok
+    end.
 
 %% @doc Unmutes the servers that have received no state.
 -spec finish(Wrapper :: pid(), muting()) -> muting().
@@ -100,7 +117,8 @@ send(Pid, Fun) -> quorate_tree_otp:send_function(Pid, fun(State) -> ok = Fun(), 
 
 mute(Pid, Place, #wait{detail = {key, {registered, Value}}}, true) ->
     ok = quorate_tree_runtime:hide_registration(Pid, Place, Value),
-    send(Pid, fun() -> leave_hidden(Place, Value) end);
+    Timer = erlang:send_after(?HIDDEN_MS, self(), {?MODULE, Pid}),
+    send(Pid, fun() -> _ = erlang:cancel_timer(Timer), leave_hidden(Place, Value) end);
 mute(Pid, Place, Wait, _) ->
     send(Pid, fun() -> leave_visible(Place, Wait) end).
 

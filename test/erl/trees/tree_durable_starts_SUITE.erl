@@ -17,6 +17,7 @@
 cases() ->
     [topics_wait_for_the_restore, groups_wait_for_the_restore, siblings_find_a_group,
      a_slow_init_gets_no_broadcasts, an_init_that_needs_its_subscription,
+     an_init_that_waits_forever,
      an_unlinked_task_of_init, work_outlasts_a_normal_exit, lost_handlers_are_set_aside].
 
 init_per_testcase(_, Config) ->
@@ -57,12 +58,16 @@ a_slow_init_gets_no_broadcasts(Config) -> on_node(Config, fun() ->
      end || Registry <- [topics, parted], Values <- [[nil], [nil, nil], [a, b]]]
 end).
 
-an_init_that_needs_its_subscription(Config) -> on_node(Config, fun() ->
+an_init_that_needs_its_subscription(Config) -> await_broadcast_in_init(0, Config).
+
+an_init_that_waits_forever(Config) -> await_broadcast_in_init(infinity, Config).
+
+await_broadcast_in_init(Timeout, Config) -> on_node(Config, fun() ->
     Init = fun() ->
                    {ok, _} = ?REGISTRY:register(topics, prices, nil),
                    ok = quorate_tree_collector:await_events(),
                    _ = [Pid ! {price, 0} || {Pid, _} <- ?REGISTRY:lookup(topics, prices)],
-                   receive {price, Price} -> Price after 0 -> exit(no_price) end
+                   receive {price, Price} -> Price after Timeout -> exit(no_price) end
            end,
     create(server(root, Init), ?DURABLE),
     {ok, 1} = saved([], add),
