@@ -8,7 +8,7 @@
         ["Registry", "Registry.Supervisor", "Registry.Partition", "Task", "Task.Supervised",
          "Task.Supervisor", "DynamicSupervisor", "Supervisor", "GenServer", "Keyword", "Access",
          "Enum", "Map", "Process", "Range", "List", "Module", "Integer", "Exception", "ErlangError",
-         "ArgumentError"]).
+         "ArgumentError", "Quorate.Tree.Registry"]).
 
 %% The node may run a later release of OTP, which sees other files.
 load(Config) ->
