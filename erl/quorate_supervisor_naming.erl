@@ -102,9 +102,7 @@ stored(Id, Naming) ->
 %% Internals
 
 overlapping(Name, Prefix) ->
-    Others = [{Other, prefix_of(Other, Naming)}
-              || {{?MODULE, Other}, Naming} <- persistent_term:get(),
-                 Other =/= Name, whereis(Other) =/= undefined],
+    Others = maps:to_list(maps:remove(Name, quorate_prefixes:all())),
     [Each || {_, Taken} = Each <- Others,
              binary:longest_common_prefix([Prefix, Taken])
                  =:= min(byte_size(Prefix), byte_size(Taken))].
