@@ -82,8 +82,11 @@ handle_cast(_, State) -> {noreply, State}.
 -spec handle_info(term(), map()) -> {noreply, map()} | {stop, normal, map()}.
 handle_info(expired, #{id := Id} = State) ->
     case compat_workflow:phase() of
-        opened ->
+        opened when is_map_key(score, State) ->
             {noreply, State#{received => expired}};
+        opened -> % a slow restore is yet to replace this state
+            _ = erlang:send_after(2000, self(), expired),
+            {noreply, State};
         _ ->
             ok = persistent_term:put({?MODULE, Id}, infinity),
             {stop, normal, State}
