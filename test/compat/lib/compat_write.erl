@@ -10,7 +10,7 @@
 main() ->
     All = ["single", "killed", "snapshot", "trio", "grown", "embedded", "tables", "restarted",
            "restarted3", "carryover", "adoption", "trees", "records", "rooms", "rooms_postgres",
-           "durable", "children", "tree_parts"
+           "durable", "children", "tree_parts", "tree_origins"
            | compat_write_servers:names() ++ compat_write_jobs:names()],
     Only = string:lexemes(os:getenv("COMPAT_ONLY", string:join(All, " ")), " "),
     compat:run("make-fixtures", fun() ->
@@ -254,6 +254,9 @@ fixture("children") ->
 
 fixture("tree_parts") ->
     compat_write_rooms:tree_parts();
+
+fixture("tree_origins") ->
+    compat_write_rooms:tree_origins();
 
 fixture("rooms") ->
     compat_write_rooms:on_members();

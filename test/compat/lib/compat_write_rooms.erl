@@ -2,7 +2,7 @@
 %% Makes the fixtures with what 0.10.0 adds to trees, jobs and the database's schema, and the
 %% fixtures with what 0.11.0 adds to trees.
 -module(compat_write_rooms).
--export([on_members/0, in_postgres/0, durable/0, children/0, tree_parts/0]).
+-export([on_members/0, in_postgres/0, durable/0, children/0, tree_parts/0, tree_origins/0]).
 -import(compat, [on/2, work/1]).
 -import(compat_facts, [record/2]).
 -import(compat_write_jobs, [act/3]).
@@ -100,6 +100,12 @@ tree_parts() ->
     Facts = lists:append([Part(Worker) || Part <- Parts]),
     compat_write_servers:finish("tree_parts", [Member], [Worker], [?ADAPTER],
                                 [{open, members} | Facts]).
+
+-spec tree_origins() -> ok.
+tree_origins() ->
+    {Member, Worker} = start(tree_origins, []),
+    Facts = restored(compat_write_servers:numbered(Member), Worker) ++ adopted(Worker),
+    compat_write_servers:finish("tree_origins", [Member], [Worker], [], [{open, members} | Facts]).
 
 start(Short, Arguments) ->
     [#{name := Name} = Member] = compat_write:members([Short], Arguments),
@@ -308,6 +314,29 @@ had_waits(Worker) ->
     end),
     [Setting, call(Id, {timer, ?HOUR_MS, late}, ok), {asleep, Id, sleeping},
      {call, compat_room, timers, [Id], [late]}].
+
+%% Its origin has the time of the restore.
+restored(Member, Worker) ->
+    Id = room(Worker, <<"restored">>, #{durable => true, wake_for_timers => true},
+              [{timer, ?HOUR_MS, late}]),
+    Repository = work("tree-repository"),
+    {0, _} = compat_open:backup("create", [Repository], Member),
+    ok = on(Worker, fun() -> quorate:stop_sandbox(Id) end),
+    {0, _} = compat_open:backup("restore", [Repository, "--sandbox", Id, "--yes"], Member),
+    ok = on(Worker, fun() -> compat_room:call(Id, {put, score, 4}) end),
+    true = await_saved(Worker, Id, fun(#{origin := Origin}) -> is_map_key(restored, Origin) end),
+    [call(Id, {get, score}, 4), {call, compat_room, timers, [Id], [late]}].
+
+%% A sandbox with checkpoints that has become a durable tree: `adopt => {durable, true}'.
+adopted(Worker) ->
+    Id = <<"adopted">>,
+    Start = {quorate_supervisor, start_without_context, [compat_room, start_link, [Id]]},
+    ok = on(Worker, fun() ->
+        {ok, _} = quorate:create_sandbox(Id, Start, #{checkpoint => #{interval => ?HOUR_MS}}),
+        {ok, ok} = quorate:call(Id, {put, score, 5}),
+        quorate:change_sandbox(Id, #{tree => #{durable => true}})
+    end),
+    [call(Id, {get, score}, 5), call(Id, {put, draft, 1}, ok), stored(Id, draft, 1)].
 
 part(Worker, Id, Kind, Tree, Requests) ->
     ok = create(Worker, Id, {compat_tree_parts, start_link, [Id, Kind]}, Tree,
