@@ -61,7 +61,7 @@ program=$build/raft_mutations
 # shellcheck disable=SC2086
 ${CC:-gcc} -std=c11 -D_GNU_SOURCE -DRAFT_MUTATIONS -g -O2 -Ic_src -Itest \
     c_src/{base,consensus,raft,registry,cluster,state,command,etf,security,dist,takeover}/*.c \
-    c_src/store/{file,wal/wal_*}.c test/sim/*.c test/sim/{program,system}/*.c \
+    c_src/store/{disk_calls,file,wal/wal_*}.c test/sim/*.c test/sim/{program,system}/*.c \
     -o "$program" -lei
 
 for number in "${!names[@]}"; do
@@ -94,7 +94,7 @@ done
 program=$build/state_mutations
 # shellcheck disable=SC2086
 ${CC:-gcc} -std=c11 -D_GNU_SOURCE -DRAFT_MUTATIONS -g -O2 -Ic_src -Itest \
-    c_src/{base,state}/*.c c_src/store/{state/*,file,thread,unreadable}.c \
+    c_src/{base,state}/*.c c_src/store/{state/*,disk_calls,file,thread,unreadable}.c \
     c_src/command/entry_message.c -ffunction-sections -Wl,--gc-sections \
     test/unit/store/state/state_power_test.c -o "$program" -llmdb -lcmocka -lpthread
 for number in "${!store_names[@]}"; do
