@@ -173,8 +173,9 @@ link = $(Q)$(CC) $(CFLAGS) $(WHOLE_$(MODE)) $(LDFLAGS) $1 -o $@ \
 
 # A list that changes its time only when it changes: what depends on it is
 # made anew when a file or a flag comes or goes.
-# The test runner starts several makes at once, so each has its own temporary file.
-remember = $(Q)mkdir -p $(@D); new=$@.$$$$.new; printf '%s\n' $1 >$$new; \
+# The test runner starts several makes at once, so each has its own temporary file. They have
+# their own PID namespaces, so a process id would not be unique.
+remember = $(Q)mkdir -p $(@D); new=$$(mktemp -u $@.XXXXXX); printf '%s\n' $1 >$$new; \
     if cmp -s $$new $@; then rm $$new; else mv $$new $@; fi
 
 .PHONY: FORCE
