@@ -48,6 +48,9 @@ static int put_items(const struct pg_job *job)
         }
         if (!has_item(row, &old) || !entry_is_newer(&old, &item)) {
             row->item = packet_of(item.item);
+            if (item.is_tombstone) {
+                row->last_tombstone = item.version;
+            }
             world_trace("item %.*s: version=%d", (int)item.id.size,
                         item.id.data, (int)item.version);
         }
@@ -232,6 +235,7 @@ void sql_fail_over(void)
 
         fact->is_doubtful |=
             row->value != was->value ||
+            row->last_tombstone != was->last_tombstone ||
             !bytes_equal(packet_bytes(&row->item), packet_bytes(&was->item));
         if (fact->created_epoch != 0 && fact->store == ENTRIES_DATABASE) {
             fact->is_lost |= row->row.created_epoch != fact->created_epoch ||

@@ -129,6 +129,7 @@ struct row {
     struct packet entry;
     struct packet item;
     uint64_t value;
+    uint64_t last_tombstone; /* its version, also after it has been pruned */
 };
 
 struct tables {
