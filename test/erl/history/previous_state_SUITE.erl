@@ -63,12 +63,14 @@ a_timer_outlasts_compactions(Config) -> on_node(Config, fun() ->
     ?assertEqual({[good, bad], [{t, 99}]}, items_and_timers(4))
 end).
 
+%% A compaction may leave 66 versions, and the next comes within 128 writes. With fewer writes than
+%% their sum, the history could still be complete.
 writes_displace_no_state(Config) -> on_node(Config, fun() ->
     ok = configure(#{options => #{history => true}}),
     [{ok, N} = call(1, {add, N}) || N <- lists:seq(1, 10)],
-    [{ok, _} = call(1, items, #{request_id => N}) || N <- lists:seq(1, 150)],
+    [{ok, _} = call(1, items, #{request_id => N}) || N <- lists:seq(1, 200)],
     {ok, Rows} = quorate_server:history({ct_server, 1}),
-    ?assert(length(Rows) < 160),
+    ?assert(length(Rows) =< 66 + 128),
     ?assertEqual(lists:seq(1, 10),
                  lists:usort([hd(element(2, quorate_server:state_at({ct_server, 1}, Row)))
                               || Row <- Rows])),
