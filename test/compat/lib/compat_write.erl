@@ -247,16 +247,16 @@ fixture("records") ->
     compat_write_trees:records();
 
 fixture("durable") ->
-    compat_write_rooms:durable();
+    compat_write_durable:durable();
 
 fixture("children") ->
-    compat_write_rooms:children();
+    compat_write_durable:children();
 
 fixture("tree_parts") ->
-    compat_write_rooms:tree_parts();
+    compat_write_durable:tree_parts();
 
 fixture("tree_origins") ->
-    compat_write_rooms:tree_origins();
+    compat_write_durable:tree_origins();
 
 fixture("rooms") ->
     compat_write_rooms:on_members();
