@@ -39,8 +39,9 @@ if [[ $program == /* ]]; then
     # The keeper of isolated sandboxes is optional.
     for suffix in '' -keeper; do
         if [ -x "$program$suffix" ] && ! cmp -s "$program$suffix" "priv/quorate$suffix"; then
-            cp "$program$suffix" priv/quorate.new
-            mv priv/quorate.new "priv/quorate$suffix"
+            candidate=$(mktemp -u priv/quorate.XXXXXX)
+            cp "$program$suffix" "$candidate"
+            mv "$candidate" "priv/quorate$suffix"
         fi
     done
     exit 0

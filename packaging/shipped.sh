@@ -8,7 +8,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 host=$(bash packaging/target.sh host)
-candidate=priv/quorate.$$.new
+candidate=$(mktemp -u priv/quorate.XXXXXX)
 trap 'rm -f "$candidate"' EXIT
 
 refuse() {
