@@ -32,6 +32,8 @@ enum api_fate api_fate(enum api_type type);
 #define FATE_OF_CREATE_SANDBOX    FATE_KEPT_BY_WRITE
 #define FATE_OF_ENSURE_SANDBOX    FATE_KEPT_BY_WRITE
 #define FATE_OF_REPLICATE_STATE   FATE_KEPT_BY_WRITE
+#define FATE_OF_REPLICATE_UNOWNED FATE_KEPT_BY_WRITE
+#define FATE_OF_ACQUIRE_LOCK      FATE_KEPT_BY_WRITE
 #define FATE_OF_DELETE_STATE      FATE_KEPT_BY_WRITE
 #define FATE_OF_WRITE_CHAIN       FATE_KEPT_BY_WRITE
 #define FATE_OF_CHECKPOINT_NOW    FATE_KEPT_BY_WRITE
@@ -132,6 +134,10 @@ enum api_fate api_fate(enum api_type type);
 #define FATE_OF_MERGE_INTRODUCE     FATE_REBUILT
 #define FATE_OF_MERGE_JOIN          FATE_REBUILT
 #define FATE_OF_SECURITY_COOKIES    FATE_REBUILT
+
+/* The successor keeps a lock that may be held for one more `ttl`. */
+#define FATE_OF_RENEW_LOCK   FATE_LOST
+#define FATE_OF_RELEASE_LOCK FATE_LOST
 
 /* A name ends with the lease of its worker. */
 #define FATE_OF_REGISTER    FATE_LOST

@@ -89,6 +89,14 @@
          A(OPTIONS))                                                           \
     BOTH(EXECUTE, 1, MANAGER, "execute_with_quorum", 1, READ, READ, A(MFA),    \
          PROOF_OPTIONS | API_OPTION_NODE, A(MFA, OPTIONS))                     \
+    BOTH(ACQUIRE_LOCK, 8, MANAGER, "acquire_lock", 1, LEADER, STATE, A(ID),    \
+         API_OPTION_TIMEOUT | API_OPTION_RF | API_OPTION_LOCK, A(ID, OPTIONS)) \
+    BOTH(RENEW_LOCK, 8, MANAGER, "renew_lock", 2, LEADER, STATE, A(ID, EPOCH), \
+         API_OPTION_TIMEOUT, A(ID, EPOCH, OPTIONS))                            \
+    BOTH(RELEASE_LOCK, 8, MANAGER, "release_lock", 2, LEADER, STATE,           \
+         A(ID, EPOCH), API_OPTION_TIMEOUT, A(ID, EPOCH, OPTIONS))              \
+    BOTH(AWAIT_UNLOCK, 8, MANAGER, "await_unlock", 2, STATE, READ,             \
+         A(ID, EPOCH), API_OPTION_TIMEOUT, A(ID, EPOCH, OPTIONS))              \
     ONE(DETECT_PARTITION, 1, PARTITION, "detect_partition", 0, LOCAL, READ,    \
         A(0), 0)                                                               \
     ONE(PARTITION_REPORT, 1, PARTITION, "partition_report", 0, LOCAL, READ,    \
@@ -166,6 +174,9 @@
     BOTH(REPLICATE_STATE, 1, REPLICATOR, "replicate_state", 3, STATE, STATE,   \
          A(ID, EPOCH, STATE), API_OPTION_TIMEOUT | API_OPTION_SEQ,             \
          A(ID, EPOCH, STATE, OPTIONS))                                         \
+    /* Without an epoch, for an id that nobody owns. */                        \
+    ONE(REPLICATE_UNOWNED, 8, REPLICATOR, "replicate_state", 2, LEADER, STATE, \
+        A(ID, STATE), 0)                                                       \
     BOTH(RECOVER_STATE, 1, REPLICATOR, "recover_state", 1, STATE, READ, A(ID), \
          API_OPTION_TIMEOUT, A(ID, OPTIONS))                                   \
     ONE(GET_STATE, 1, REPLICATOR, "get_state", 1, LOCAL, READ, A(ID), 0)       \

@@ -100,6 +100,7 @@ enum api_argument {
 #define API_OPTION_IN_MEMORY   (UINT64_C(1) << 35)
 #define API_OPTION_HOLD_TIMERS (UINT64_C(1) << 52)
 #define API_OPTION_STARTS      (UINT64_C(1) << 57) /* await_starts */
+#define API_OPTION_LOCK        (UINT64_C(1) << 23) /* ttl holder */
 #define API_OPTION_PREFIX      (UINT64_C(1) << 30)
 
 struct api_function {

@@ -6,6 +6,7 @@
 #include "etf/build.h"
 #include "etf/match.h"
 #include "placement/demands.h"
+#include "registry/locks.h"
 #include "registry/outbox.h"
 #include "registry/release_limits.h"
 #include "settings/value.h"
@@ -215,6 +216,10 @@ static int read_options(struct bytes raw, struct api_request *request,
          AS_NOTED(&request->has_seq, AS_U64_IN(&request->seq, 1, INT64_MAX))},
         {IF(RESOURCES, "resources"), AS_ARGUMENT(arguments_needs)},
         {IF(RF, "rf"), AS_U8_IN(&request->rf, 1, REGISTRY_REPLICAS_MAX)},
+        {IF(LOCK, "ttl"),
+         AS_U32_IN(&request->ttl_ms, LOCK_TTL_MS_MIN, LOCK_TTL_MS_MAX)},
+        {IF(LOCK, "holder"),
+         AS_RAW_IN(&request->holder, 0, LOCK_HOLDER_SIZE_MAX)},
         {IF(MODE, "mode"), AS_WORD(NULL, "strong", "available")},
         {IF(DURABILITY, "durability"), IS_ATOM("majority_disk")},
         {IF(PROFILE, "profile"), AS_CALL(read_profile, request)},

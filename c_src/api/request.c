@@ -14,6 +14,7 @@
 #include "etf/build.h"
 #include "etf/keys.h"
 #include "etf/match.h"
+#include "registry/locks.h"
 #include "registry/merges.h"
 
 /* Reads a raw term of limited size. */
@@ -275,6 +276,7 @@ static void set_defaults(struct api_request *request,
         .options = {.data = empty_map, .size = sizeof(empty_map)},
         .profile = PLACEMENT_SPREAD,
         .rf = API_RF_DEFAULT,
+        .ttl_ms = LOCK_TTL_MS_DEFAULT,
         .priority = API_PRIORITY_DEFAULT,
         .how = COPY_TAKE,
         .limit = API_LIMIT_MAX};
@@ -283,6 +285,8 @@ static void set_defaults(struct api_request *request,
     }
     if (function->right == RIGHT_MANAGE) {
         request->timeout_ms = API_MEMBERS_TIMEOUT_MS_DEFAULT;
+    } else if (function->type == API_AWAIT_UNLOCK) {
+        request->timeout_ms = API_TIMEOUT_MS_MAX;
     }
 }
 

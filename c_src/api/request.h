@@ -132,6 +132,9 @@ struct api_request {
     bool is_chain;      /* `state` is no term, but a chain or the end of one */
     struct bytes state; /* raw, REPLICATE_STATE, KEEP_COPY */
 
+    uint32_t ttl_ms;     /* ACQUIRE_LOCK */
+    struct bytes holder; /* ACQUIRE_LOCK: raw, or empty */
+
     struct bytes name; /* raw, REGISTER, UNREGISTER, WHEREIS, LOOKUP;
                           NAMES: those after it, or empty */
     struct bytes pid;  /* raw, REGISTER, UNREGISTER, SUBSCRIBE */

@@ -7,6 +7,7 @@
 #include "etf/build.h"
 #include "etf/term.h"
 #include "registry/conflict_copies.h"
+#include "registry/locks.h"
 
 /* --- Parts ---------------------------------------------------------------- */
 
@@ -47,7 +48,20 @@ void results_put_error(struct buf *buf, const char *atom)
 void results_put_error_code(struct buf *buf, int err)
 {
     ensure(err != 0);
-    results_put_error(buf, err_atom(err));
+    if (err == ERR_NOT_A_SANDBOX) {
+        results_put_advice(
+            buf, err_atom(err),
+            "this id has the state of a lock or of replicate_state/2; use "
+            "another id, or delete that state with quorate:stop_sandbox/1");
+    } else {
+        results_put_error(buf, err_atom(err));
+    }
+}
+
+void results_put_advice(struct buf *buf, const char *cause, const char *remedy)
+{
+    TERM_PUT_TUPLE(results_begin_error(buf, "badarg"), OF_ATOM(cause),
+                   OF_STRING(remedy));
 }
 
 struct buf *results_begin_error(struct buf *buf, const char *atom)
@@ -93,6 +107,14 @@ void results_put_name_exists(struct buf *buf,
     results_put_error_raw(buf, "already_exists", name->pid);
 }
 
+void results_put_locked(struct buf *buf, const struct sandbox *sandbox)
+{
+    struct term_map map = term_map_begin(results_begin_error(buf, "locked"));
+
+    pair_u64(&map, "epoch", sandbox->epoch);
+    pair_optional_raw(&map, "holder", lock_option_of(sandbox->options).holder);
+}
+
 void results_put_stale_epoch(struct buf *buf, uint64_t current)
 {
     results_put_error_number(buf, "stale_epoch", current);
@@ -126,6 +148,9 @@ static void put_sandbox_status(struct buf *buf, const struct sandbox *sandbox)
         break;
     case SANDBOX_SLEEPING:
         etf_put_atom(buf, "sleeping");
+        break;
+    case SANDBOX_LOCKED:
+        etf_put_atom(buf, "locked");
         break;
     }
 }

@@ -34,6 +34,10 @@ void results_put_sandbox_exists(struct buf *buf, const struct sandbox *sandbox);
 void results_put_name_exists(struct buf *buf,
                              const struct registered_name *name);
 /* {error, {stale_epoch, Current}}, {error, {stale_version, {Epoch, Seq}}}. */
+/* {error, {badarg, {Cause, Remedy}}}, where Remedy is a text for people. */
+void results_put_advice(struct buf *buf, const char *cause, const char *remedy);
+/* {error, {locked, #{epoch, holder}}} */
+void results_put_locked(struct buf *buf, const struct sandbox *sandbox);
 void results_put_stale_epoch(struct buf *buf, uint64_t current);
 void results_put_stale_version(struct buf *buf, uint64_t epoch, uint64_t seq);
 

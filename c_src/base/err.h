@@ -36,7 +36,8 @@
     X(UNSUPPORTED, "unsupported", "this version or feature is not supported") \
     X(STORE, "store_unavailable", "PostgreSQL is not available")              \
     X(EVICTED, "evicted", "the sandbox may be evicted")                       \
-    X(STATE_LOST, "state_lost", "evicted sandboxes may have been lost")
+    X(STATE_LOST, "state_lost", "evicted sandboxes may have been lost")       \
+    X(NOT_A_SANDBOX, "not_a_sandbox", "the id belongs to a lock")
 
 enum err {
     ERR_OK = 0,

@@ -142,6 +142,19 @@ int apply_keep_pinned(struct apply *apply, struct sandbox *sandbox);
 bool apply_read_alarm(const struct apply *apply, uint64_t *ret_alarm_ms);
 void apply_fall_asleep(struct apply *apply, struct sandbox *sandbox);
 
+/* command_locks.c */
+/* Returns whether the command is one for sandboxes, and names a lock. */
+bool apply_misuses_lock(const struct apply *apply);
+/* Locks a record that is SLEEPING or FAILED under the entry's epoch, which no
+ * holder has. That outwaits a holder in another cluster. ERR_NOMEM. */
+int apply_lock_for_nobody(struct apply *apply,
+                          struct sandbox *sandbox) MUST_USE;
+/* Fails a LOCKED record with `state_lost`. ERR_NOMEM. */
+int apply_lose_lock_state(struct apply *apply,
+                          struct sandbox *sandbox) MUST_USE;
+/* RETRY: accepts that loss. */
+void apply_retry_lock(struct apply *apply, struct sandbox *sandbox);
+
 /* command_troubles.c */
 /* The sandbox was given to its worker, or has started there. */
 void troubles_start(struct apply *apply, struct sandbox *sandbox);

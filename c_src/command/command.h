@@ -61,8 +61,10 @@ enum {
     COMMAND_VERSION_6 = 6,
     /* Adds the commands since 89. */
     COMMAND_VERSION_7 = 7,
+    /* Adds the commands since 93. */
+    COMMAND_VERSION_8 = 8,
     /* The newest that this program knows. */
-    COMMAND_VERSION_MAX = COMMAND_VERSION_7
+    COMMAND_VERSION_MAX = COMMAND_VERSION_8
 };
 
 /* A command. command_table.h lists the fields of each type; a command uses at
@@ -91,6 +93,7 @@ struct command {
         struct command_label label;
         struct command_sandbox sandbox;
         struct command_report report;
+        struct command_lock lock;
         struct command_name name;
         struct command_copy copy;
         struct command_replica_set replica_set;
@@ -180,6 +183,8 @@ enum command_event_type {
     EVENT_ERASED,          /* key: the id of a state without an entry */
     EVENT_SPECIFIED,       /* evicted: the record of an adopted state, which a
                               CLAIM replaces */
+    EVENT_LOCKED,          /* sandbox: a lock with a new epoch */
+    EVENT_UNLOCKED, /* sandbox: its record sleeps now, or has lost its state */
 };
 
 /* An event. It is reported while the command is being applied, so use only the
@@ -333,6 +338,13 @@ static inline bool command_is_new(const struct command_machine *machine)
  */
 bool command_is_epoch_over(const struct command_machine *machine,
                            struct bytes id, uint64_t epoch);
+
+/* Checks whether a LOCK of this id would succeed. ERR_IN_USE: it is locked;
+ * ERR_EXISTS: a worker's sandbox has the id; ERR_FORBIDDEN: it has had an
+ * owner, so a write needs an epoch; ERR_BADARG: it has an enforced isolation
+ * policy; ERR_STATE_LOST, ERR_LIMIT, ERR_BUSY. */
+int command_check_lock(const struct command_machine *machine, struct bytes id,
+                       bool is_acquisition) MUST_USE;
 
 /* Returns whether sandboxes may be evicted now. */
 bool command_may_evict(const struct command_machine *machine);

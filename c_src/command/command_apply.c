@@ -182,6 +182,9 @@ static int dispatch(struct apply *apply)
     if (apply_may_be_evicted(apply)) {
         return ERR_EVICTED;
     }
+    if (apply_misuses_lock(apply)) {
+        return ERR_NOT_A_SANDBOX;
+    }
     return functions[apply->command->type](apply);
 }
 

@@ -83,7 +83,7 @@ bool apply_backups_allow(const struct apply *apply, bool only_ends)
     }
     return backups->phase == BACKUPS_RUNNING ||
            (type != COMMAND_CLAIM && type != COMMAND_PLACE &&
-            type != COMMAND_GIVE_UP);
+            type != COMMAND_GIVE_UP && type != COMMAND_LOCK);
 }
 
 /* --- Backups -------------------------------------------------------------- */
@@ -406,6 +406,9 @@ int apply_release_imported(struct apply *apply, struct sandbox *sandbox,
         registry_sleep_imported(registry, sandbox);
         return has_timers ? registry_set_alarm(registry, sandbox, ALARM_UNREAD)
                           : 0;
+    }
+    if (sandbox->is_lock) {
+        return apply_lock_for_nobody(apply, sandbox);
     }
     registry_revive_sandbox(registry, sandbox);
     apply_emit_sandbox(apply, EVENT_UNPLACED, sandbox, NULL);

@@ -24,7 +24,8 @@ bool command_needs_check(enum command_type type)
         [COMMAND_CHANGE] = true,   [COMMAND_SLEEP] = true,
         [COMMAND_WAKE] = true,     [COMMAND_IMPORT] = true,
         [COMMAND_IMPORTED] = true, [COMMAND_ADOPT] = true,
-        [COMMAND_LOAD] = true,     [COMMAND_REMOVE_POLICY] = true};
+        [COMMAND_LOAD] = true,     [COMMAND_REMOVE_POLICY] = true,
+        [COMMAND_LOCK] = true};
 
     return needs[type];
 }

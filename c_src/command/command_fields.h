@@ -10,6 +10,7 @@
 #include "command/command.h"
 #include "command/worker_record.h"
 #include "registry/conflict_copies.h"
+#include "registry/locks.h"
 
 #define BYTES(at, min, max) FIELD_BYTES(command, at, min, max)
 #define U8(at, min, max)    FIELD_U8_IN(command, at, min, max)
@@ -62,6 +63,12 @@ static const struct field replica_item[] = {
 
 #define PID    BYTES(report.pid, 1, REGISTRY_PID_SIZE_MAX)
 #define REASON BYTES(report.reason, 0, REGISTRY_REASON_SIZE_MAX)
+
+#define LOCK_TERMS                                      \
+    U32(lock.ttl_ms, LOCK_TTL_MS_MIN, LOCK_TTL_MS_MAX), \
+        BYTES(lock.holder, 0, LOCK_HOLDER_SIZE_MAX),    \
+        U8(lock.rf, 0, REGISTRY_REPLICAS_MAX), U8(lock.is_acquisition, 0, 1)
+#define LOCK_LOST U8(lock.is_lost, 0, 1)
 
 #define NAME         BYTES(name.key, 1, REGISTRY_NAME_SIZE_MAX)
 #define NAME_PID     BYTES(name.pid, 1, REGISTRY_PID_SIZE_MAX)

@@ -125,11 +125,11 @@ bool apply_recall(struct apply *apply, struct session **ret_session)
 }
 
 /* Returns whether the leader tries again under the same request id: with
- * another worker, after a look at the entries, or after validating against a
- * newer configuration. */
+ * another worker, after a look at the entries or at a lock, or after validating
+ * against a newer configuration. */
 static bool is_tried_again(const struct command *command, int rv)
 {
-    if (rv == ERR_EVICTED) {
+    if (rv == ERR_EVICTED || (command->type == COMMAND_LOCK && rv != 0)) {
         return true;
     }
     if (command->type == COMMAND_CONFIGURE) {

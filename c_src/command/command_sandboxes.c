@@ -385,6 +385,9 @@ int apply_stop(struct apply *apply)
     if (sandbox == NULL) {
         return apply_erase_kept(apply, apply->command->id);
     }
+    if (sandbox->status == SANDBOX_LOCKED) {
+        return ERR_IN_USE;
+    }
     if (sandbox->worker == NULL) {
         remove_sandbox(apply, sandbox);
         return 0;
@@ -443,7 +446,7 @@ int apply_stopped(struct apply *apply)
 
 /* From now on, replicas without its state have lost that state. A database has
  * its own proof: see `must_have_row`. Since version 7 a restore reports its
- * states too, which have no owner. */
+ * states too, which have no owner, and since version 8 a lock does. */
 int apply_saved(struct apply *apply)
 {
     struct sandbox *sandbox = NULL;
@@ -451,7 +454,9 @@ int apply_saved(struct apply *apply)
 
     if (rv == ERR_STALE_EPOCH && apply_has_version(apply, COMMAND_VERSION_7) &&
         apply->result->sandbox->epoch == apply->command->epoch &&
-        backup_is_importing(apply->result->sandbox)) {
+        (backup_is_importing(apply->result->sandbox) ||
+         (apply->result->sandbox->is_lock &&
+          apply->result->sandbox->status != SANDBOX_FAILED))) {
         sandbox = apply->result->sandbox;
     } else if (rv != 0) {
         return rv;
@@ -459,7 +464,8 @@ int apply_saved(struct apply *apply)
     registry_iterator_before_change(&apply->machine->registry, &sandbox->item);
     sandbox->has_state =
         !database_is_among(sandbox->replicas, sandbox->replica_count);
-    if (sandbox->has_state && registry_module_of(sandbox).size > 0) {
+    if (sandbox->is_lock ||
+        (sandbox->has_state && registry_module_of(sandbox).size > 0)) {
         note_early_run(apply, sandbox);
     }
     return 0;
@@ -539,6 +545,10 @@ static void start_again(struct apply *apply, struct sandbox *sandbox)
                      apply_has_version(apply, COMMAND_VERSION_2);
     int rv;
 
+    if (sandbox->is_lock) {
+        apply_retry_lock(apply, sandbox);
+        return;
+    }
     if (sandbox->status == SANDBOX_SLEEPING) {
         registry_wake(registry, sandbox);
         apply_emit_sandbox(apply, EVENT_UNPLACED, sandbox, NULL);

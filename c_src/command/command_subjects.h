@@ -52,6 +52,15 @@ struct command_report {
     struct bytes reason;
 };
 
+/* LOCK UNLOCK */
+struct command_lock {
+    struct bytes holder; /* raw term, or empty */
+    uint32_t ttl_ms;
+    uint8_t rf;             /* 0: as before, or the default */
+    uint8_t is_acquisition; /* 0: for a write without an epoch */
+    uint8_t is_lost;        /* UNLOCK: its seal has found the state lost */
+};
+
 /* REGISTER UNREGISTER: raw terms. */
 struct command_name {
     struct bytes key;

@@ -221,6 +221,11 @@
     /* A successor serves while it adopts, in the generation EPOCH. */         \
     ROW(ADOPT_OPEN, 91, 7, adopt_open, (EPOCH), NOTHING, CHANGES)              \
     /* The cordons and labels of the predecessor's workers. */                 \
-    ROW(IMPORT_WORKERS, 92, 7, import_workers, (WORKER_TABLE), NOTHING, CHANGES)
+    ROW(IMPORT_WORKERS, 92, 7, import_workers, (WORKER_TABLE), NOTHING,        \
+        CHANGES)                                                               \
+    /* Locks an id under a new epoch, and creates its record if needed. */     \
+    ROW(LOCK, 93, 8, lock, (ID, LOCK_TERMS, REPLICAS), NOTHING, CREATES)       \
+    /* The lock EPOCH was released, or has expired. */                         \
+    ROW(UNLOCK, 94, 8, unlock, (ID, EPOCH, LOCK_LOST), NOTHING, ENDS)
 
 #endif

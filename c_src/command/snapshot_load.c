@@ -14,6 +14,7 @@
 #include "command/snapshot_record.h"
 #include "registry/conflict_copies.h"
 #include "registry/lists.h"
+#include "registry/options.h"
 #include "registry/relocations.h"
 #include "registry/tables.h"
 
@@ -230,14 +231,27 @@ static struct worker *take_owner(struct snapshot_load *load,
     return load->workers[number - 1];
 }
 
+static bool status_is_valid(const struct snapshot_load *load,
+                            const struct sandbox *sandbox)
+{
+    struct sandbox noted = {.options = sandbox->options};
+
+    options_note_chain(&noted);
+    if (noted.is_lock) {
+        return load->machine->version >= COMMAND_VERSION_8 &&
+               registry_status_is_idle(sandbox->status);
+    }
+    return sandbox->status <=
+           (has_version_3(load) ? SANDBOX_SLEEPING : SANDBOX_FAILED);
+}
+
 static bool sandbox_is_valid(const struct snapshot_load *load,
                              const struct sandbox *sandbox)
 {
     return sandbox->created_epoch > 0 &&
            sandbox->created_epoch <= sandbox->epoch &&
            sandbox->epoch <= last_epoch(load) &&
-           sandbox->status <=
-               (has_version_3(load) ? SANDBOX_SLEEPING : SANDBOX_FAILED) &&
+           status_is_valid(load, sandbox) &&
            (sandbox->worker != NULL) ==
                registry_status_has_owner(sandbox->status) &&
            (sandbox->pid.size > 0) == (sandbox->status == SANDBOX_RUNNING) &&

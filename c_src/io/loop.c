@@ -53,17 +53,21 @@ struct loop {
 
 /* --- Time ----------------------------------------------------------------- */
 
+uint64_t loop_clock_ms(void)
+{
+    struct timespec now;
+
+    /* BOOTTIME continues while the machine sleeps, as leases do. */
+    ensure(clock_gettime(CLOCK_BOOTTIME, &now) == 0);
+    return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
+}
+
 uint64_t loop_now_ms(const struct loop *loop)
 {
     struct turn_clock *clock = loop->clock;
 
     if (clock->is_stale) {
-        struct timespec now;
-
-        /* BOOTTIME continues while the machine sleeps, as leases do. */
-        ensure(clock_gettime(CLOCK_BOOTTIME, &now) == 0);
-        clock->now_ms =
-            (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
+        clock->now_ms = loop_clock_ms();
         clock->is_stale = false;
     }
     return clock->now_ms;

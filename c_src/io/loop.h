@@ -38,6 +38,9 @@ void loop_stop(struct loop *loop);
 /* CLOCK_BOOTTIME in milliseconds, read once per turn. */
 uint64_t loop_now_ms(const struct loop *loop);
 
+/* The same clock, read at each call. */
+uint64_t loop_clock_ms(void);
+
 /* A monotonic clock for measuring differences, read at each call. */
 uint64_t loop_clock_us(void);
 

@@ -20,6 +20,7 @@
 #include "node/journal/recorder.h"
 #include "node/links/links.h"
 #include "node/links/trust.h"
+#include "node/locks/locks.h"
 #include "node/membership/membership.h"
 #include "node/memory/memory.h"
 #include "node/merging/merging.h"
@@ -65,15 +66,20 @@ static const struct part lifecycle_part = {
  * Closing follows the reverse order: first the calls waiting in other parts
  * end, then sending stops, then the log and the states are closed. */
 static const struct part *const parts[] = {
-    &recorder_part,      &audit_part,      &spans_part,
-    &eviction_part,      &membership_part, &scheduling_part,
-    &security_part,      &workers_part,    &merging_part,
-    &backups_part,       &postgres_part,   &states_part,
-    &sandboxes_part,     &consensus_part,  &links_part,
-    &partitions_part,    &calls_part,      &monitoring_part,
-    &dashboard_part,     &tracing_part,    &violations_part,
-    &configuration_part, &releases_part,   &server_modules_part,
-    &memory_part,        &lifecycle_part,  NULL,
+    &recorder_part,   &audit_part,
+    &spans_part,      &eviction_part,
+    &membership_part, &scheduling_part,
+    &security_part,   &workers_part,
+    &merging_part,    &backups_part,
+    &postgres_part,   &states_part,
+    &sandboxes_part,  &consensus_part,
+    &links_part,      &partitions_part,
+    &calls_part,      &monitoring_part,
+    &dashboard_part,  &tracing_part,
+    &violations_part, &configuration_part,
+    &releases_part,   &server_modules_part,
+    &memory_part,     &locks_part,
+    &lifecycle_part,  NULL,
 };
 
 static void command_event(void *arg, const struct command_event *event)
@@ -187,6 +193,7 @@ void member_turn(struct node *node)
     membership_turn(node);
     housekeeping(node);
     states_turn(node);
+    locks_turn(node);
     eviction_turn(node);
     controller_turn(node);
     releases_turn(node);

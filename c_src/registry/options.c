@@ -51,6 +51,8 @@ void options_note_chain(struct sandbox *sandbox)
     sandbox->has_timers =
         sandbox->is_chained && term_has(sandbox->options, "timers");
     sandbox->has_app = sandbox->is_chained && term_has(sandbox->options, "app");
+    sandbox->is_lock =
+        !sandbox->is_chained && term_has(sandbox->options, "lock");
 }
 
 static void copy_pair(struct term_map *map, const struct term_iterator *pair)

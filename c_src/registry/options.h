@@ -22,7 +22,8 @@ bool options_are_chained(struct bytes options);
 /* Returns whether earlier states are kept. */
 bool options_have_history(struct bytes options);
 
-/* Sets `is_chained`, `has_timers` and `has_app` by the sandbox's options. */
+/* Sets `is_chained`, `has_timers`, `has_app` and `is_lock` by the sandbox's
+ * options. */
 void options_note_chain(struct sandbox *sandbox);
 
 /* Appends a map with all pairs of `changes`, and those of `present` whose keys

@@ -13,6 +13,7 @@
 #include "registry/groups.h"
 #include "registry/iterator.h"
 #include "registry/job_marks.h"
+#include "registry/locks.h"
 #include "registry/relocations.h"
 #include "registry/servers.h"
 #include "registry/tables.h"
@@ -54,6 +55,7 @@ void registry_init(struct registry *registry, uint64_t seed)
     map_init(&registry->troubles, REGISTRY_SANDBOXES_MAX, seed + 5);
     list_init(&registry->troubled);
     alarms_init(registry, seed + 6);
+    locks_init(registry, seed + 7);
     replica_sets_init(&registry->replica_sets);
     registry_iterator_init(&registry->walk);
 }
@@ -69,6 +71,7 @@ void registry_close(struct registry *registry)
     job_marks_close(registry); /* its keys are those of the sandboxes */
     troubles_close(registry);
     alarms_close(registry);
+    locks_close(registry);
     evicted_close(registry);
     mem_free(registry->releases);
     registry->releases = NULL;
@@ -151,6 +154,7 @@ bool registry_status_has_owner(enum sandbox_status status)
     case SANDBOX_UNPLACED:
     case SANDBOX_FAILED:
     case SANDBOX_SLEEPING:
+    case SANDBOX_LOCKED:
         return false;
     }
     unreachable();
@@ -158,7 +162,8 @@ bool registry_status_has_owner(enum sandbox_status status)
 
 bool registry_status_is_idle(enum sandbox_status status)
 {
-    return status == SANDBOX_FAILED || status == SANDBOX_SLEEPING;
+    return status == SANDBOX_FAILED || status == SANDBOX_SLEEPING ||
+           status == SANDBOX_LOCKED;
 }
 
 enum sandbox_mode registry_mode_of(struct bytes options)
@@ -231,7 +236,7 @@ static void check_sandbox(const struct sandbox *sandbox)
     ensure(!sandbox->falls_asleep || sandbox->is_moving);
     if (registry_status_is_idle(sandbox->status)) {
         ensure(list_is_empty(&sandbox->worker_link) ==
-               (sandbox->status == SANDBOX_FAILED));
+               (sandbox->status != SANDBOX_SLEEPING));
         ensure(!sandbox->is_restoring);
     }
 }
@@ -362,6 +367,7 @@ void registry_check(const struct registry *registry)
     registry_check_relocations(registry);
     registry_check_groups(registry);
     evicted_check(registry);
+    locks_check(registry);
     while ((sandbox = map_next(&registry->sandboxes, &position)) != NULL) {
         ensure(registry_sandbox(registry, sandbox->id) == sandbox);
         ensure(tree_from(&registry->sandboxes_by_id, sandbox->id) == sandbox);
@@ -373,7 +379,7 @@ void registry_check(const struct registry *registry)
     ensure(moving_count == registry->relocation_count);
     ensure(sleeping_count == registry->sleeping_count);
     ensure(owned_count + registry->unplaced_count + failed_count +
-               sleeping_count ==
+               sleeping_count + registry->locks.count ==
            registry->sandboxes.count);
     position = 0;
     while ((name = map_next(&registry->names, &position)) != NULL) {

@@ -110,6 +110,7 @@ enum sandbox_status {
     SANDBOX_STOPPING, /* about to be stopped and removed */
     SANDBOX_FAILED,   /* not started any more; kept with its reason */
     SANDBOX_SLEEPING, /* without an owner until somebody wakes it */
+    SANDBOX_LOCKED,   /* a lock that is held, by no worker: locks.h */
 };
 
 /* The modes: what happens to a sandbox at the end of its worker's lease. */
@@ -170,6 +171,7 @@ struct sandbox {
     bool has_timers : 1;   /* idem */
     bool has_alarm : 1;    /* alarms.h */
     bool has_app : 1;      /* releases.h; from `options` */
+    bool is_lock : 1;      /* locks.h; from `options` */
     bool is_marked : 1;    /* a store may have its entry: evicted.h */
     bool is_marked_in_database : 1;
     bool has_state : 1;       /* on the members; known since version 6 */
@@ -242,11 +244,14 @@ struct registry {
     struct map troubles;  /* of struct trouble, by id */
     struct list troubled; /* the same records */
     uint32_t quarantined_count;
-    struct map alarms;         /* of struct alarm, by id */
-    struct heap alarm_queue;   /* the same records, or ... */
-    struct heap unread_alarms; /* ... here, with the time ALARM_UNREAD */
-    struct releases *releases; /* releases.h; owned; NULL: none was offered */
-    struct evicted *evicted;   /* evicted.h; owned; or NULL */
+    struct map alarms;          /* of struct alarm, by id */
+    struct heap alarm_queue;    /* the same records, or ... */
+    struct heap unread_alarms;  /* ... here, with the time ALARM_UNREAD */
+    struct map locks;           /* of struct lock, by id: those that are held */
+    struct heap lock_checks;    /* the same records */
+    uint32_t lock_record_count; /* among `sandboxes`, held or not */
+    struct releases *releases;  /* releases.h; owned; NULL: none was offered */
+    struct evicted *evicted;    /* evicted.h; owned; or NULL */
     /* The database has sandboxes that are not adopted yet, and in no count.
      * Since cluster version 7. */
     bool is_incomplete;
@@ -277,7 +282,7 @@ struct worker *registry_take_changed(struct registry *registry);
 /* Returns whether a sandbox with this status has an owner. */
 bool registry_status_has_owner(enum sandbox_status status);
 
-/* Returns whether a sandbox with this status has no owner, and waits for none.
+/* Returns whether a sandbox with this status has no worker, and waits for none.
  */
 bool registry_status_is_idle(enum sandbox_status status);
 

@@ -29,7 +29,8 @@ void registry_stay_awake(struct registry *registry, struct sandbox *sandbox);
 /* Takes a sandbox from its owner, and forgets the pid. It sleeps. */
 void registry_sleep(struct registry *registry, struct sandbox *sandbox);
 
-/* Lets a sandbox sleep that a restore has created, and that is in no list. */
+/* Lets a FAILED sandbox sleep, which is in no list: a restore has created it,
+ * or its lock has ended. */
 void registry_sleep_imported(struct registry *registry,
                              struct sandbox *sandbox);
 

@@ -12,6 +12,7 @@
 #include "registry/groups.h"
 #include "registry/iterator.h"
 #include "registry/job_marks.h"
+#include "registry/locks.h"
 #include "registry/options.h"
 #include "registry/owners.h"
 #include "registry/releases.h"
@@ -209,6 +210,7 @@ static int new_sandbox(struct registry *registry, const struct sandbox *values,
         return rv;
     }
     tree_add(&registry->sandboxes_by_id, sandbox);
+    registry->lock_record_count += sandbox->is_lock;
     job_marks_add(registry, sandbox);
     registry_count_server(registry, sandbox);
     registry_iterator_born(registry, &sandbox->item, false);
@@ -400,6 +402,8 @@ void registry_take_sandbox(struct registry *registry, struct sandbox *sandbox)
     list_remove(&sandbox->worker_link);
     troubles_forget(registry, sandbox);
     alarms_forget(registry, sandbox);
+    locks_forget(registry, sandbox);
+    registry->lock_record_count -= sandbox->is_lock;
     groups_leave(registry, sandbox);
     replica_sets_drop(&registry->replica_sets, &replica_set);
     sandbox->next = NULL;
@@ -538,7 +542,7 @@ int registry_restore_sandbox(struct registry *registry,
     sandbox->never_ran = values->never_ran;
     sandbox->is_pinned = values->is_pinned;
     sandbox->has_changed = values->has_changed;
-    return 0;
+    return sandbox->status == SANDBOX_LOCKED ? locks_add(registry, sandbox) : 0;
 }
 
 int registry_restore_name(struct registry *registry,

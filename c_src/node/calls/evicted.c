@@ -43,6 +43,8 @@ static const enum need needs[API_TYPES] = {
     [API_ENFORCE_ISOLATION] = NEEDS_SANDBOX,
     [API_SET_CODE_POLICY] = NEEDS_SANDBOX,
     [API_REMOVE_POLICY] = NEEDS_SANDBOX,
+    [API_ACQUIRE_LOCK] = NEEDS_SANDBOX,
+    [API_REPLICATE_UNOWNED] = NEEDS_SANDBOX,
     [API_REPLICATE_STATE] = NEEDS_OWNED,
     [API_DELETE_STATE] = NEEDS_OWNED,
     [API_WRITE_CHAIN] = NEEDS_OWNED,
@@ -175,6 +177,16 @@ static void fail(struct node *node, struct request *request, int rv)
     }
 }
 
+static bool is_of_refused_lock(const struct node *node,
+                               const struct request *request,
+                               const struct entry *entry)
+{
+    const struct sandbox sandbox =
+        entry_sandbox(&node->machine.registry, entry);
+
+    return lock_ids_refuse(&request->api, &sandbox);
+}
+
 static void found(struct node *node, void *arg, int rv,
                   const struct entry *entry)
 {
@@ -196,6 +208,8 @@ static void found(struct node *node, void *arg, int rv,
         note_absence(node, id_of(node, &request->api));
         request->checked = eviction_epoch(node);
         miss.again(node, request);
+    } else if (is_of_refused_lock(node, request, entry)) {
+        request_fail(node, request, ERR_NOT_A_SANDBOX);
     } else if (needs[request->api.type] == NEEDS_ENTRY) {
         describe(node, request, entry);
     } else if (needs[request->api.type] == NEEDS_STATE) {
@@ -224,6 +238,10 @@ bool evicted_holds(struct node *node, struct request *request,
     int rv = ERR_NOMEM;
 
     request->is_handled_here = true;
+    if (!request->is_unknown && lock_ids_refuse_loaded(node, &request->api)) {
+        request_fail(node, request, ERR_NOT_A_SANDBOX);
+        return true;
+    }
     if (evicted_read_is_valid(node, request)) {
         return false;
     }

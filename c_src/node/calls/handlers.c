@@ -3,6 +3,7 @@
 
 #include "api/results.h"
 #include "base/ensure.h"
+#include "base/err.h"
 #include "node/calls/internal.h"
 
 static bool has_function(const struct handler *handler)
@@ -56,6 +57,10 @@ bool handler_answer(struct node *node, const struct api_request *api,
             results_put_error(result, "not_in_memory");
         }
         return api->stays_in_memory;
+    }
+    if (lock_ids_refuse_loaded(node, api)) {
+        results_put_error_code(result, ERR_NOT_A_SANDBOX);
+        return true;
     }
     if (handler->try_answer != NULL) {
         return handler->try_answer(node, api, result);

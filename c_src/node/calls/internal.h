@@ -221,6 +221,13 @@ bool evicted_holds(struct node *node, struct request *request,
 bool evicted_takes_back(struct node *node, struct request *request);
 void evicted_calls_tick(struct node *node);
 
+/* lock_ids.c: returns whether a call is to fail with ERR_NOT_A_SANDBOX, by this
+ * record, which may be NULL; or by the record in the registry. */
+bool lock_ids_refuse(const struct api_request *api,
+                     const struct sandbox *sandbox);
+bool lock_ids_refuse_loaded(const struct node *node,
+                            const struct api_request *api);
+
 /* evicted_reads.c. If a read can't begin, none is wanted any more. */
 bool evicted_read_is_wanted(const struct request *request);
 void evicted_read_begin(const struct node *node, struct request *request,

@@ -11,6 +11,7 @@
  *   forwards.c    calls that members forward to each other
  *   evicted.c     loads an evicted sandbox before a handler needs it
  *   evicted_reads.c  reads its state without loading it
+ *   lock_ids.c    refuses calls for sandboxes that name a lock
  *   starts.c      answers before the log has the start of a server
  *   traces.c      records the spans of calls
  *   retries.c     repeats calls without carrying them out twice */
@@ -85,7 +86,9 @@ struct request {
     uint8_t held_ticks;         /* for which it has waited for STARTED */
     bool is_handled_here;       /* it is not forwarded */
     bool replaces_spec;         /* it has proposed a specification */
-    uint32_t attempts;          /* to claim a worker */
+    uint32_t attempts;          /* to claim a worker, or to take a lock */
+    uint64_t renewal_term;      /* in which renew_lock has reached the leader */
+    bool has_renewed;           /* ... before the deadline */
     struct request_id id;       /* for its commands; number 0: none */
     uint64_t passed_to;         /* id of the leader; 0: not forwarded */
     uint64_t passed_term;       /* term of that leader */

@@ -105,6 +105,9 @@ bool consensus_peek_stored(const struct node *node, uint64_t index,
 /* Returns the index of a partly applied entry; 0: none. */
 uint64_t consensus_applying(const struct node *node);
 
+/* Returns the epoch of the last entry that is completely applied. */
+uint64_t consensus_applied_epoch(const struct node *node);
+
 /* --- Reads ---------------------------------------------------------------- */
 
 /* A waiting read. It is done when this member has applied all that was

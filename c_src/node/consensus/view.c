@@ -178,6 +178,14 @@ uint64_t consensus_applying(const struct node *node)
     return node->consensus->applying.index;
 }
 
+uint64_t consensus_applied_epoch(const struct node *node)
+{
+    uint64_t index = node->machine.applied_index;
+    bool is_partial = index != 0 && consensus_applying(node) == index;
+
+    return command_epoch(&node->machine, is_partial ? index - 1 : index);
+}
+
 struct consensus_updates *consensus_updates(const struct node *node)
 {
     return &node->consensus->updates;

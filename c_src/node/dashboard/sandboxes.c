@@ -136,6 +136,9 @@ static size_t scan(const struct map *sandboxes, const struct search *search,
             !contains(sandbox->id, search->text)) {
             continue;
         }
+        if (sandbox->is_lock) {
+            continue;
+        }
         counts[sandbox->status]++;
         if ((search->status == STATUSES ||
              search->status == (size_t)sandbox->status) &&

@@ -245,6 +245,7 @@ static void recorder_event(struct node *node, const struct command_event *event)
         record.type = JOURNAL_REMOVED;
         break;
     case EVENT_IMPORTED:
+    case EVENT_LOCKED:
         record.type = JOURNAL_IMPORTED;
         break;
     case EVENT_CLUSTER_STOPPED:
@@ -279,6 +280,7 @@ static void recorder_event(struct node *node, const struct command_event *event)
     case EVENT_BURIED:
     case EVENT_ERASED:
     case EVENT_SPECIFIED:
+    case EVENT_UNLOCKED:
         return;
     }
     add_sandbox(node, event, &record);

@@ -13,6 +13,7 @@
 #include "node/scheduling/scheduling.h"
 #include "registry/isolation.h"
 #include "registry/kept_states.h"
+#include "registry/locks.h"
 #include "registry/options.h"
 #include "registry/releases.h"
 
@@ -251,7 +252,7 @@ static void claim_again(struct node *node, struct request *request)
 
 /* During a restore a sandbox would start without the state that is yet to
  * come. */
-static bool refuses_creation(struct node *node, struct request *request)
+bool sandboxes_refuse_creation(struct node *node, struct request *request)
 {
     const struct sandbox *sandbox =
         registry_sandbox(&node->machine.registry, request->api.id);
@@ -278,7 +279,7 @@ static void sandboxes_create(struct node *node, struct request *request)
         request_read(node, request);
         return;
     }
-    if (!refuses_creation(node, request)) {
+    if (!sandboxes_refuse_creation(node, request)) {
         claim_again(node, request);
     }
 }
@@ -288,7 +289,7 @@ static void sandboxes_create_at_read(struct node *node, struct request *request)
     struct sandbox *sandbox =
         registry_sandbox(&node->machine.registry, request->api.id);
 
-    if (refuses_creation(node, request)) {
+    if (sandboxes_refuse_creation(node, request)) {
         return;
     }
     if (sandbox == NULL || releases_has_ended(sandbox) ||
@@ -302,7 +303,15 @@ static void sandboxes_create_at_read(struct node *node, struct request *request)
 static void sandboxes_stopped(struct node *node, struct request *request,
                               const struct command_result *result)
 {
-    if (result->rv != 0 || result->sandbox == NULL) {
+    const struct lock *lock =
+        registry_lock(&node->machine.registry, request->api.id);
+
+    if (result->rv == ERR_IN_USE && lock != NULL) {
+        results_put_locked(result_begin(node), lock->sandbox);
+        request_finish(node, request);
+    } else if (result->rv == ERR_IN_USE) {
+        request_fail(node, request, ERR_BUSY); /* it was locked */
+    } else if (result->rv != 0 || result->sandbox == NULL) {
         request_acknowledge(node, request, result);
     } else {
         sandboxes_wait(node, request, result->sandbox);

@@ -29,6 +29,9 @@ void sandboxes_wait(struct node *node, struct request *request,
 /* Frees the note of a running sandbox that nobody waits for. */
 void sandboxes_free_idle_note(struct sandbox *sandbox);
 
+/* Returns true, and answers the call, if the cluster can't create an id now. */
+bool sandboxes_refuse_creation(struct node *node, struct request *request);
+
 /* Chooses the members that store a state. Returns their number. */
 size_t sandboxes_choose_replicas(const struct node *node,
                                  const struct api_request *api,

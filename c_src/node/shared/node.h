@@ -46,6 +46,7 @@ struct partitions;
 struct postgres;
 struct releases_part;
 struct sandboxes;
+struct locks;
 struct scheduling;
 struct security_part;
 struct spans;
@@ -147,6 +148,7 @@ struct node {
     struct postgres *postgres;
     struct releases_part *releases;
     struct sandboxes *sandboxes;
+    struct locks *locks;
     struct scheduling *scheduling;
     struct security_part *security;
     struct spans *spans;

@@ -497,6 +497,8 @@ void orders_event(struct node *node, const struct command_event *event)
     case EVENT_EVICTED:
     case EVENT_ERASED:
     case EVENT_SPECIFIED:
+    case EVENT_LOCKED:
+    case EVENT_UNLOCKED:
     case EVENT_LOADED:
     case EVENT_BURIED:
     case EVENT_IMPORTED:

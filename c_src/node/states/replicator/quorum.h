@@ -46,6 +46,8 @@ void states_applied(struct node *node);
 /* Starts the write of a request, once its epoch is the current one. */
 void states_write(struct node *node, struct request *request,
                   struct state_request *write);
+/* Tells the log that a lock has a state, unless it knows that. */
+void states_note_lock_saved(struct node *node, const struct sandbox *sandbox);
 /* Answers a write that has failed. */
 void states_fail_write(struct node *node, struct request *request,
                        const struct state_completion *done);

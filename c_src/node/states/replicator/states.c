@@ -17,6 +17,7 @@
 #include "node/spans/spans.h"
 #include "node/states/replicator/quorum.h"
 #include "node/states/shared/data.h"
+#include "registry/locks.h"
 #include "registry/lost_states.h"
 #include "registry/tables.h"
 
@@ -102,6 +103,17 @@ static void answer_written(struct node *node, struct request *request,
     request_finish(node, request);
 }
 
+/* The command may get lost. Each write and each seal repeats it. */
+void states_note_lock_saved(struct node *node, const struct sandbox *sandbox)
+{
+    const struct command command = {
+        .type = COMMAND_SAVED, .id = sandbox->id, .epoch = sandbox->epoch};
+
+    if (postgres_stores(sandbox) ? !sandbox->has_run : !sandbox->has_state) {
+        consensus_submit(node, &command);
+    }
+}
+
 /* Notes that the sandbox has a state. node/workers/agent_input.c later puts
  * that into the log (`has_state`), so that a lost state can be told from
  * none. */
@@ -113,6 +125,9 @@ static void note_saved(struct node *node, const struct request *request,
 
     if (sandbox != NULL && sandbox->epoch == done->version.epoch) {
         sandbox->has_shown_state = true;
+        if (sandbox->is_lock) {
+            states_note_lock_saved(node, sandbox);
+        }
     }
 }
 
@@ -245,6 +260,22 @@ bool states_find_replica_set(void *arg, struct state_request *request)
     return true;
 }
 
+/* Without `seq`, a write that has timed out could overwrite a later one. */
+static bool refuses_holder(struct node *node, struct request *request,
+                           const struct sandbox *sandbox)
+{
+    if (!request->api.has_seq) {
+        request_badarg(node, request, "seq");
+        return true;
+    }
+    if (sandbox->status != SANDBOX_LOCKED || sandbox->is_restoring ||
+        !lock_option_of(sandbox->options).was_acquired) {
+        request_refuse(node, request, "expired");
+        return true;
+    }
+    return false;
+}
+
 void states_write(struct node *node, struct request *request,
                   struct state_request *write)
 {
@@ -257,8 +288,7 @@ void states_write(struct node *node, struct request *request,
      * the call waits for it. Otherwise the epoch is in the registry, or was
      * never granted. */
     if ((sandbox == NULL || sandbox->epoch < api->epoch) &&
-        command_epoch(&node->machine, node->machine.applied_index) <
-            api->epoch) {
+        consensus_applied_epoch(node) < api->epoch) {
         list_append(&node->states->waiting_applied, &request->queue);
         return;
     }
@@ -269,6 +299,9 @@ void states_write(struct node *node, struct request *request,
     if (sandbox->epoch != api->epoch) {
         results_put_stale_epoch(result_begin(node), sandbox->epoch);
         request_finish(node, request);
+        return;
+    }
+    if (sandbox->is_lock && refuses_holder(node, request, sandbox)) {
         return;
     }
     /* A cluster that is stopped for a final backup seals its states against
@@ -384,8 +417,9 @@ static void read_state(struct node *node, struct request *request, bool is_own)
         ensure(states_find_replica_set(node, &read));
     } else if (!is_own || postgres_stores(sandbox) ||
                lost_state_is_recorded(sandbox)) {
-        bool is_sealed = sandbox->status == SANDBOX_RUNNING ||
-                         sandbox->status == SANDBOX_SLEEPING;
+        bool is_sealed =
+            !sandbox->is_lock && (sandbox->status == SANDBOX_RUNNING ||
+                                  sandbox->status == SANDBOX_SLEEPING);
 
         request->expects_state = expects_state(request, sandbox);
         request->sealed_epoch = is_sealed ? sandbox->epoch : 0;

@@ -1,0 +1,91 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Ends the locks whose deadlines have passed (registry/lock_deadlines.h).
+ *
+ * An acquisition may have been interrupted in its seal. The promises that it
+ * left could block reads until the next acquisition (state/README.md), so a
+ * lock that isn't known to be sealed is sealed again before it expires. */
+#include "base/err.h"
+#include "node/locks/internal.h"
+
+enum {
+    CHECKS_A_TICK = 4096,
+    AGAIN_MS = 1000, /* until an expiry that was not applied is repeated */
+    SEALS_MAX = 64,  /* at a time */
+    SEAL_TIMEOUT_MS = 5000,
+};
+
+/* The time of the turn may be from before a pause of this process, and so
+ * earlier than the request that is being renewed. */
+bool expiry_leads(struct node *node, uint64_t *ret_now_ms)
+{
+    if (!consensus_is_leader(node) || !consensus_is_caught_up(node)) {
+        return false;
+    }
+    *ret_now_ms = loop_clock_ms();
+    lock_deadlines_lead(&node->locks->deadlines, consensus_term(node),
+                        *ret_now_ms);
+    return true;
+}
+
+/* Only this leader knows that the deadline has passed, and only in this term.
+ * So the command is proposed here, and never submitted to another leader, which
+ * may have accepted a renewal. */
+static void propose_expiry(struct node *node, const struct sandbox *sandbox)
+{
+    const struct command command = {
+        .type = COMMAND_UNLOCK, .id = sandbox->id, .epoch = sandbox->epoch};
+
+    if (consensus_propose(node, &command, NULL, NULL) != 0) {
+        node->counters.dropped_commands++;
+    }
+}
+
+/* While the replicas are out of reach, nobody could acquire the lock either.
+ * Any other failure would repeat itself, and must not keep the lock held. */
+static void sealed(struct node *node, uint64_t user, struct lock *lock,
+                   const struct state_completion *done)
+{
+    (void)user;
+    node->locks->expiry_seal_count--;
+    if (lock != NULL && done->rv != ERR_TIMEOUT && done->rv != ERR_STATE_LOST) {
+        lock->is_sealed = true;
+        lock_deadlines_check_at(&node->machine.registry, lock, 0);
+    }
+}
+
+static void seal_again(struct node *node, struct lock *lock, uint64_t now_ms)
+{
+    struct registry *registry = &node->machine.registry;
+
+    if (node->locks->expiry_seal_count >= SEALS_MAX) {
+        lock_deadlines_check_at(registry, lock, now_ms + AGAIN_MS / 10);
+        return;
+    }
+    lock_deadlines_check_at(registry, lock, now_ms + SEAL_TIMEOUT_MS);
+    node->locks->expiry_seal_count++;
+    if (sealing_start(node, lock, now_ms + SEAL_TIMEOUT_MS, sealed, 0) != 0) {
+        node->locks->expiry_seal_count--;
+    }
+}
+
+void expiry_tick(struct node *node)
+{
+    struct registry *registry = &node->machine.registry;
+    struct lock *expired = NULL;
+    uint64_t now_ms;
+
+    if (registry->locks.count == 0 || !expiry_leads(node, &now_ms)) {
+        return;
+    }
+    for (uint32_t i = 0;
+         i < CHECKS_A_TICK &&
+         lock_deadlines_check(&node->locks->deadlines, registry, now_ms,
+                              now_ms + AGAIN_MS, &expired);
+         i++) {
+        if (expired != NULL && expired->is_sealed) {
+            propose_expiry(node, expired->sandbox);
+        } else if (expired != NULL) {
+            seal_again(node, expired, now_ms);
+        }
+    }
+}

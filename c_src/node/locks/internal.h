@@ -1,0 +1,75 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Private to node/locks/. */
+#ifndef QUORATE_NODE_LOCKS_INTERNAL_H
+#define QUORATE_NODE_LOCKS_INTERNAL_H
+
+#include "node/calls/requests.h"
+#include "node/locks/locks.h"
+#include "node/states/states.h"
+#include "registry/lock_deadlines.h"
+
+enum { LOCK_LISTS = 1024 };
+
+struct locks {
+    struct lock_deadlines deadlines;
+    uint64_t seed[2]; /* of the hash that chooses the list of an id */
+    struct list proposals[LOCK_LISTS]; /* taking.c: LOCKs that aren't applied */
+    struct list waiting[LOCK_LISTS];   /* struct request: for their ids */
+    struct list behind;                /* struct request: for their epochs */
+    struct list woken;                 /* struct request: about to continue */
+    struct list sealed;                /* struct request: about to write */
+    struct list seals;                 /* sealing.c: those in progress */
+    uint32_t standby_count;            /* calls of await_unlock */
+    uint32_t expiry_seal_count;        /* seals of expiry.c in progress */
+    uint32_t swept;                    /* the list that was last swept */
+    uint64_t quorum_seen_ms;
+};
+
+extern const struct handler holders_handlers[];
+extern const struct handler unowned_handlers[];
+extern const struct handler waiting_handlers[];
+
+/* part.c: returns the index of an id's lists. */
+size_t locks_list_of(const struct node *node, struct bytes id);
+
+/* taking.c. The lead() and at_read() of a call that takes a lock. Its applied()
+ * gets the result of LOCK. */
+void taking_lead(struct node *node, struct request *request);
+void taking_at_read(struct node *node, struct request *request);
+/* For applied(): returns the lock that the request has got, and sets its
+ * `epoch`. NULL: the request has its answer. */
+struct lock *taking_result(struct node *node, struct request *request,
+                           const struct command_result *result);
+
+/* sealing.c. Gets the result of a seal, while its lock is still held. `rv` is
+ * also ERR_STATE_LOST, or ERR_STALE_EPOCH with `lock` NULL if the lock has
+ * ended. It must not start an operation on a state. */
+typedef void sealing_done_fn(struct node *node, uint64_t user,
+                             struct lock *lock,
+                             const struct state_completion *done);
+/* Errors as of states_start(); then `done` is not called. */
+int sealing_start(struct node *node, const struct lock *lock,
+                  uint64_t deadline_ms, sealing_done_fn *done,
+                  uint64_t user) MUST_USE;
+/* Seals for a request, whose number is `user`. Answers it if that can't begin.
+ */
+void sealing_start_for(struct node *node, struct request *request,
+                       const struct lock *lock, sealing_done_fn *done);
+/* Answers a request whose seal has failed. */
+void sealing_fail(struct node *node, struct request *request, int rv);
+void sealing_close(struct node *node);
+
+/* expiry.c. Returns whether this member keeps the deadlines now: it leads, and
+ * has caught up. Then `*ret_now_ms` is the time. */
+bool expiry_leads(struct node *node, uint64_t *ret_now_ms);
+void expiry_tick(struct node *node);
+
+/* waiting.c. waiting_add() has a request wait until waiting_wake() is called
+ * for its id. It is started again in waiting_continue(). */
+void waiting_add(struct node *node, struct request *request);
+void waiting_wake(struct node *node, struct bytes id);
+void waiting_wake_all(struct node *node);
+void waiting_continue(struct node *node);
+void waiting_tick(struct node *node);
+
+#endif

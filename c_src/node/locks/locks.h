@@ -1,0 +1,24 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Locks with a state, for nodes that are no workers (registry/locks.h).
+ *
+ *   taking.c    proposes LOCK, or refuses without a write
+ *   sealing.c   has the replicas refuse earlier holders, and reads the state
+ *   holders.c   acquire_lock, renew_lock and release_lock
+ *   unowned.c   replicate_state/2, under a short lock of the leader
+ *   expiry.c    ends the locks that weren't renewed
+ *   waiting.c   await_unlock, and calls that wait for their turn
+ *
+ * Holders write their states like owners, at any member
+ * (node/states/replicator/states.c). */
+#ifndef QUORATE_NODE_LOCKS_LOCKS_H
+#define QUORATE_NODE_LOCKS_LOCKS_H
+
+#include "node/shared/parts.h"
+
+extern const struct part locks_part;
+
+/* In each turn, after the results of the disk: starts the writes whose seals
+ * are complete. */
+void locks_turn(struct node *node);
+
+#endif

@@ -1,0 +1,50 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Connects the files of this folder to the member. */
+#include "node/locks/internal.h"
+
+size_t locks_list_of(const struct node *node, struct bytes id)
+{
+    return map_hash(node->locks->seed, id) % LOCK_LISTS;
+}
+
+static void open_locks(struct node *node)
+{
+    struct locks *locks = node->locks;
+
+    for (size_t i = 0; i < LOCK_LISTS; i++) {
+        list_init(&locks->proposals[i]);
+        list_init(&locks->waiting[i]);
+    }
+    list_init(&locks->behind);
+    list_init(&locks->woken);
+    list_init(&locks->sealed);
+    list_init(&locks->seals);
+    locks->seed[0] = rng_next(&node->rng);
+}
+
+static void tick(struct node *node)
+{
+    expiry_tick(node);
+    waiting_tick(node);
+}
+
+static void on_event(struct node *node, const struct command_event *event)
+{
+    if (event->type == EVENT_UNLOCKED) {
+        waiting_wake(node, event->sandbox->id);
+    }
+}
+
+const struct part locks_part = {
+    .name = "locks",
+    .size = sizeof(struct locks),
+    .place = offsetof(struct node, locks),
+    .handlers =
+        PART_HANDLERS(holders_handlers, unowned_handlers, waiting_handlers),
+    .open = open_locks,
+    .close = sealing_close,
+    .tick = tick,
+    .event = on_event,
+    .applied = waiting_continue,
+    .role_changed = waiting_wake_all,
+    .state_restored = waiting_wake_all};

@@ -1,0 +1,193 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Takes a lock, on the leader: for acquire_lock, or for a write without an
+ * epoch.
+ *
+ * A refusal writes nothing, because the leader applies the rules of the log
+ * before it proposes. That is also why only one LOCK of an id is on its way at
+ * a time: when a lock ends, all of its standbys ask at once. */
+#include "api/results.h"
+#include "base/ensure.h"
+#include "base/err.h"
+#include "base/mem.h"
+#include "etf/term.h"
+#include "node/locks/internal.h"
+#include "node/postgres/postgres.h"
+#include "node/sandboxes/sandboxes.h"
+
+enum { ATTEMPTS_MAX = 4 }; /* of a LOCK that the log refuses */
+
+/* A LOCK that isn't applied yet. Its request may end first. */
+struct proposal {
+    struct list link;
+    uint64_t request_number;
+    struct bytes id; /* after this structure */
+};
+
+static bool is_acquisition(const struct request *request)
+{
+    return request->api.type == API_ACQUIRE_LOCK;
+}
+
+static bool is_proposed(const struct node *node, struct bytes id)
+{
+    LIST_FOREACH (link, &node->locks->proposals[locks_list_of(node, id)]) {
+        if (bytes_equal(LIST_ENTRY(link, struct proposal, link)->id, id)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void applied(struct node *node, void *arg,
+                    const struct command_result *result)
+{
+    struct proposal *proposal = (struct proposal *)arg;
+    struct request *request = requests_find(node, proposal->request_number);
+
+    list_remove(&proposal->link);
+    /* Other writers continue to wait, until that lock ends. */
+    if (request == NULL || is_acquisition(request) || result == NULL ||
+        result->rv != 0) {
+        waiting_wake(node, proposal->id);
+    }
+    mem_free(proposal);
+    if (request == NULL) {
+        return;
+    }
+    if (result == NULL) {
+        request_again(node, request);
+    } else if (result->rv == ERR_EVICTED) {
+        request_check_again(node, request);
+    } else if (result->rv != 0 && result->rv != ERR_STALE_REQUEST &&
+               request->attempts < ATTEMPTS_MAX) {
+        request_read(node, request); /* which finds the reason */
+    } else {
+        handler_of(node, &request->api)->applied(node, request, result);
+    }
+}
+
+static struct command lock_command(const struct node *node,
+                                   const struct request *request)
+{
+    const struct api_request *api = &request->api;
+    struct command command = {.type = COMMAND_LOCK,
+                              .request = request->id,
+                              .id = api->id,
+                              .checked = request->checked};
+
+    if (is_acquisition(request)) {
+        command.lock.is_acquisition = 1;
+        command.lock.ttl_ms = api->ttl_ms;
+        command.lock.holder = api->holder;
+        command.lock.rf = term_has(api->options, "rf") ? api->rf : 0;
+    } else {
+        command.lock.ttl_ms = LOCK_TTL_MS_MIN;
+        command.lock.holder = bytes_of_string("w\017replicate_state");
+    }
+    /* An earlier command of the log may still remove the record. */
+    command.replica_count =
+        (uint8_t)sandboxes_choose_replicas(node, api, command.replicas);
+    return command;
+}
+
+static void propose(struct node *node, struct request *request)
+{
+    const struct command command = lock_command(node, request);
+    struct proposal *proposal = mem_alloc(sizeof(*proposal) + command.id.size);
+    int rv = ERR_NOMEM;
+
+    request->attempts++;
+    request_phase(node, request, PHASE_COMMIT);
+    if (proposal != NULL) {
+        uint8_t *room = (uint8_t *)(proposal + 1);
+
+        proposal->request_number = request->number;
+        proposal->id = bytes_copy_to(&room, command.id);
+        rv = consensus_propose(node, &command, applied, proposal);
+    }
+    if (rv == 0) {
+        list_append(&node->locks->proposals[locks_list_of(node, command.id)],
+                    &proposal->link);
+        return;
+    }
+    mem_free(proposal);
+    if (rv == ERR_NOT_LEADER) {
+        request_again(node, request);
+    } else {
+        request_fail(node, request, rv);
+    }
+}
+
+/* `rv` is an error of command_check_lock(). */
+static void refuse(struct node *node, struct request *request, int rv)
+{
+    if (rv == ERR_IN_USE) {
+        results_put_locked(
+            result_begin(node),
+            registry_sandbox(&node->machine.registry, request->api.id));
+        request_finish(node, request);
+    } else if (rv == ERR_FORBIDDEN) {
+        request_badarg(node, request, "needs_epoch");
+    } else if (rv == ERR_BADARG) {
+        request_badarg(node, request, "isolation");
+    } else if (rv == ERR_LIMIT) {
+        request_refuse(node, request, "too_many_locks");
+    } else {
+        request_fail(node, request, rv);
+    }
+}
+
+/* `has_read`: the registry is known to be current, so a refusal is true. */
+static void take(struct node *node, struct request *request, bool has_read)
+{
+    struct bytes id = request->api.id;
+    int rv = command_check_lock(&node->machine, id, is_acquisition(request));
+
+    if (request->call == NULL && request->link == NULL) {
+        request_drop(node, request); /* the forwarding member repeats it */
+    } else if (!consensus_is_leader(node)) {
+        request_again(node, request);
+    } else if ((rv == 0 && is_proposed(node, id)) ||
+               (rv == ERR_IN_USE && !is_acquisition(request))) {
+        waiting_add(node, request);
+    } else if (rv != 0 && !has_read) {
+        request_read(node, request);
+    } else if (rv != 0) {
+        refuse(node, request, rv);
+    } else if (!sandboxes_refuse_creation(node, request) &&
+               !postgres_holds_creation(node, request)) {
+        propose(node, request);
+    }
+}
+
+void taking_lead(struct node *node, struct request *request)
+{
+    take(node, request, false);
+}
+
+void taking_at_read(struct node *node, struct request *request)
+{
+    take(node, request, true);
+}
+
+/* A repeated call continues only under its first epoch. Under a new one, a
+ * write that was carried out could replace a later write. */
+struct lock *taking_result(struct node *node, struct request *request,
+                           const struct command_result *result)
+{
+    struct lock *lock = result->rv != 0
+                            ? NULL
+                            : registry_lock_at(&node->machine.registry,
+                                               request->api.id, result->epoch);
+
+    if (lock == NULL) {
+        request_fail(node, request,
+                     result->rv == 0 || result->rv == ERR_STALE_REQUEST
+                         ? ERR_TIMEOUT
+                         : ERR_BUSY);
+        return NULL;
+    }
+    request->epoch = result->epoch;
+    request->is_unknown = false;
+    return lock;
+}

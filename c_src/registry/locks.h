@@ -1,0 +1,77 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Locks: ownership for nodes that are no workers. The record of a lock is a
+ * sandbox that never runs, so its state is stored, moved, evicted and backed up
+ * like any other. Its option `lock` tells it from a worker's sandbox.
+ *
+ *   SLEEPING <──unlock── LOCKED ──its state is lost──> FAILED
+ *       └──lock, with a new epoch──┘
+ *
+ * Each record that is LOCKED has a `struct lock`. */
+#ifndef QUORATE_REGISTRY_LOCKS_H
+#define QUORATE_REGISTRY_LOCKS_H
+
+#include "base/attr.h"
+#include "base/buf.h"
+#include "registry/registry.h"
+
+enum {
+    LOCKS_SINCE = 8, /* the cluster version */
+    LOCKS_HELD_MAX = 100000,
+    LOCK_TTL_MS_MIN = 1000,
+    LOCK_TTL_MS_DEFAULT = 10000,
+    LOCK_TTL_MS_MAX = 60000,
+    LOCK_HOLDER_SIZE_MAX = 512, /* bytes of the raw term */
+};
+
+/* The option `lock`, as the last lock of a record has set it. */
+struct lock_option {
+    uint32_t ttl_ms;
+    struct bytes holder; /* raw term, for people; borrowed */
+    bool was_acquired;   /* ever; then only holders may write the state */
+};
+
+struct lock {
+    struct sandbox *sandbox;
+    uint32_t ttl_ms;
+    /* The rest is not replicated. Only a leader uses it (lock_deadlines.h). */
+    struct heap_node check; /* when to look at the deadline; begins as 0 */
+    uint64_t renewed_ms;    /* 0: the lock is new to this member */
+    bool is_sealed;         /* this member knows that the seal was completed */
+};
+
+void locks_init(struct registry *registry, uint64_t seed);
+void locks_close(struct registry *registry);
+void locks_check(const struct registry *registry); /* the invariants */
+
+/* Returns the specification of all these records, a raw term that no worker
+ * can start. */
+struct bytes lock_spec(void);
+
+/* Reads the option from the options of a record. */
+struct lock_option lock_option_of(struct bytes options);
+
+/* Appends `present`, or no options if that is empty, with this option, and with
+ * `rf` unless that is 0. Errors are those of the buffer. */
+int lock_put_options(struct bytes present, const struct lock_option *option,
+                     uint8_t rf, struct buf *out) MUST_USE;
+
+/* Returns the lock of a record, or NULL if it isn't LOCKED. */
+struct lock *registry_lock(const struct registry *registry, struct bytes id);
+
+/* The same, if it is locked under this epoch. */
+struct lock *registry_lock_at(const struct registry *registry, struct bytes id,
+                              uint64_t epoch);
+
+/* Locks a record that is SLEEPING or FAILED, for the `ttl` in its options.
+ * ERR_NOMEM. */
+int registry_take_lock(struct registry *registry, struct sandbox *sandbox,
+                       uint64_t epoch) MUST_USE;
+
+/* Ends a lock. The record is FAILED then, and in no list. */
+void registry_end_lock(struct registry *registry, struct sandbox *sandbox);
+
+/* For tables.c: add and remove the `struct lock` alone. ERR_NOMEM. */
+int locks_add(struct registry *registry, struct sandbox *sandbox) MUST_USE;
+void locks_forget(struct registry *registry, const struct sandbox *sandbox);
+
+#endif
