@@ -3,7 +3,7 @@
 %% addresses, by which all traffic to and from host 3 passes demo_network.
 -module(demo_hosts).
 
--export([start/1, start_worker/2, set_load/3, port/2]).
+-export([start/1, start_worker/2, start_plain/2, set_load/3, port/2]).
 -export([boot_worker/0]).
 
 -export_type([hosts/0]).
@@ -33,6 +33,18 @@ start(Context) ->
 
 -spec start_worker(node(), hosts()) -> hosts().
 start_worker(Worker, Hosts) -> await_workers(spawn_worker(Worker, Hosts)).
+
+%% A node on host 1 that doesn't start Quorate. It uses quorate_epmd only to find the members.
+-spec start_plain(string(), hosts()) -> {node(), OsPid :: pos_integer()}.
+start_plain(Name, #{ports := Ports} = Hosts) ->
+    [Port] = test_cluster:free_ports(1),
+    Table = [{node_of(Hosts, To), {"127.0.0.1", ToPort}}
+             || {To, ToPort} <- [{Name, Port} | maps:to_list(maps:with(?MEMBERS, Ports))]],
+    Settings = ["-kernel", "quorate_epmd_nodes", io_lib:format("~0p", [Table])],
+    {Node, _} = Started = test_cluster:start_erl(Hosts, Name, Settings, "ok."),
+    ok = quorate_epmd:put(Node, {"127.0.0.1", Port}),
+    true = test_cluster:await(Node, fun() -> net_adm:ping(Node) =:= pong end, ?WAIT_MS),
+    Started.
 
 %% Sets the percentages that a worker reports from now on.
 -spec set_load(node(), 0..100, 0..100) -> ok.

@@ -2,7 +2,7 @@
 %% Calls by rpc, which a demonstration can show as a shell would.
 -module(demo_rpc).
 
--export([call/1, show/1, show_when/2, at_once/1, print/2]).
+-export([call/1, show/1, show_on/2, show_when/2, at_once/1, print/2]).
 
 -type call() :: {node(), module(), atom(), [term()]}.
 
@@ -26,6 +26,12 @@ is_final(_) ->
 -spec show(call()) -> term().
 show(Call) -> print(Call, call(Call)).
 
+%% Makes the call from another node.
+-spec show_on(node(), call()) -> term().
+show_on(Caller, Call) ->
+    [Name, _] = string:split(atom_to_list(Caller), "@"),
+    print(Name, Call, erpc:call(Caller, ?MODULE, call, [Call])).
+
 %% Repeats the call until it has this result, or one that the function accepts. Fails otherwise.
 -spec show_when(call(), fun((term()) -> boolean()) | term()) -> term().
 show_when(Call, Accepts) when is_function(Accepts) -> print(Call, repeat(Call, Accepts));
@@ -37,10 +43,12 @@ at_once(Calls) ->
     lists:map(fun erpc:receive_response/1, Requests).
 
 -spec print(call(), Result) -> Result.
-print({Node, Module, Function, Args}, Result) ->
+print(Call, Result) -> print("", Call, Result).
+
+print(Prompt, {Node, Module, Function, Args}, Result) ->
     Shown = [Arg || Arg <- lists:map(fun without_timeout/1, Args), Arg =/= none],
-    demo_words:say("   > rpc:call(~p, ~p, ~p, ~ts).~n     ~ts",
-                   [Node, Module, Function, text(Shown), text(Result)]),
+    demo_words:say("   ~s> rpc:call(~p, ~p, ~p, ~ts).~n     ~ts",
+                   [Prompt, Node, Module, Function, text(Shown), text(Result)]),
     Result.
 
 repeat({Node, Module, Function, Args} = Call, Accepts) ->

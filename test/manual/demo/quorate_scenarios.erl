@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% The first part of `make demo': the six failures of docs/start/systems.md, with the tree in
-%% session/. This node doesn't run Quorate, and uses only rpc.
+%% session/, and then a lock. This node doesn't run Quorate, and uses only rpc.
 -module(quorate_scenarios).
 
 -import(demo_words, [say/2, claim/2]).
@@ -28,6 +28,7 @@ story(Context) ->
     silent_failure(Hosts),
     breakout(Hosts),
     name_conflict(Hosts),
+    demo_lock:play(Hosts),
     _ = [test_postgres:kill(Server) || #{postgres := Server} <- [Context]],
     test_cluster:signal_all("KILL", maps:values(map_get(os_pids, Hosts))),
     0.
