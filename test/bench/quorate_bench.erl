@@ -31,6 +31,9 @@ only("peers", State) ->
 only("servers", State) ->
     progress("starting Quorate, ra and Mnesia"),
     bench_peers:measure_servers(State);
+only("locks", State) ->
+    progress("starting Quorate, etcd and three plain nodes"),
+    bench_locks:measure(State);
 only("mass", State) ->
     bench_takeover:measure(State);
 only("crowd", State) ->

@@ -3,20 +3,22 @@
 %% rpc.proto, encoded by hand: few fields are needed.
 -module(bench_etcd).
 
--export([start/1, register/1, read/1, store/1]).
+-export([start/2, register/1, read/1, store/1]).
+-export([field/2, fields/1]).
 
 -define(MEMBERS, 3).
 
-%% Three members on this machine; returns the ports for clients.
--spec start(map()) -> {[inet:port_number()], OsPids :: [pos_integer()]}.
-start(#{work := Work} = Context) ->
+%% Three members on this machine, whose names begin with Prefix; returns the ports for clients.
+-spec start(map(), string()) -> {[inet:port_number()], OsPids :: [pos_integer()]}.
+start(#{work := Work} = Context, Prefix) ->
+    Name = fun(I) -> Prefix ++ "etcd" ++ integer_to_list(I) end,
     Clients = test_cluster:free_ports(?MEMBERS),
     Peers = test_cluster:free_ports(?MEMBERS),
-    All = lists:join(",", [[name(I), "=", url(Port)] || {I, Port} <- lists:enumerate(Peers)]),
+    All = lists:join(",", [[Name(I), "=", url(Port)] || {I, Port} <- lists:enumerate(Peers)]),
     Pids = [
-        test_cluster:start_program(Context, name(I), "etcd", [
-            "--name", name(I),
-            "--data-dir", filename:join(Work, name(I)),
+        test_cluster:start_program(Context, Name(I), "etcd", [
+            "--name", Name(I),
+            "--data-dir", filename:join(Work, Name(I)),
             "--listen-client-urls", url(Client),
             "--advertise-client-urls", url(Client),
             "--listen-peer-urls", url(Peer),
@@ -26,10 +28,8 @@ start(#{work := Work} = Context) ->
         ])
      || {I, {Client, Peer}} <- lists:enumerate(lists:zip(Clients, Peers))
     ],
-    true = test_cluster:await("etcd", fun() -> serves(hd(Clients)) end, 20000),
+    true = test_cluster:await("etcd", fun() -> lists:all(fun serves/1, Clients) end, 20000),
     {Clients, Pids}.
-
-name(I) -> "etcd" ++ integer_to_list(I).
 
 url(Port) -> "http://127.0.0.1:" ++ integer_to_list(Port).
 
@@ -83,8 +83,29 @@ unique() ->
     term_to_binary({node(), erlang:unique_integer([positive]), erlang:system_time()}).
 
 %% A field of a message of Protocol Buffers.
+-spec field(pos_integer(), non_neg_integer() | iodata()) -> iodata().
 field(Number, Value) when is_integer(Value) -> [varint(Number bsl 3), varint(Value)];
 field(Number, Value) -> [varint(Number bsl 3 bor 2), varint(iolist_size(Value)), Value].
 
 varint(N) when N < 128 -> [N];
 varint(N) -> [N band 127 bor 128 | varint(N bsr 7)].
+
+%% The fields of a message by their numbers. Of a repeated field it keeps the last value.
+-spec fields(binary()) -> #{pos_integer() => non_neg_integer() | binary()}.
+fields(Message) -> fields(Message, #{}).
+
+fields(<<>>, Fields) ->
+    Fields;
+fields(Message, Fields) ->
+    {Tag, AfterTag} = take_varint(Message),
+    {Value, Rest} = take_value(Tag band 7, take_varint(AfterTag)),
+    fields(Rest, Fields#{Tag bsr 3 => Value}).
+
+take_value(0, {Integer, Rest}) -> {Integer, Rest};
+take_value(2, {Size, Rest}) -> split_binary(Rest, Size).
+
+take_varint(<<0:1, Low:7, Rest/binary>>) ->
+    {Low, Rest};
+take_varint(<<1:1, Low:7, More/binary>>) ->
+    {High, Rest} = take_varint(More),
+    {High bsl 7 bor Low, Rest}.

@@ -4,6 +4,7 @@
 -module(bench_http2).
 
 -export([connect/1, call/3]).
+-export([open_stream/2, send_message/2, receive_message/1]).
 
 -export_type([connection/0]).
 
@@ -52,6 +53,31 @@ call(Path, Message, #connection{stream = Stream, first_window = Window} = Connec
     Sent = send(Stream, Headers, Data, Window, Connection#connection{stream = Stream + 2}),
     {<<0, Size:32, Answer:Size/binary>>, Done} = answer(Stream, <<>>, Sent),
     {Answer, Done}.
+
+%% A connection for one call that streams in both directions. Its messages must be small, because
+%% each is taken to be one frame.
+-spec open_stream(binary(), inet:port_number()) -> connection().
+open_stream(Path, Port) ->
+    #connection{stream = Stream} = Connection = connect(Port),
+    ok = write(Connection, frame(?HEADERS, ?END_HEADERS, Stream, headers(Path, Connection))),
+    Connection.
+
+-spec send_message(iodata(), connection()) -> connection().
+send_message(Message, #connection{stream = Stream, window = Window} = Connection) ->
+    Data = [<<0, (iolist_size(Message)):32>>, Message],
+    true = iolist_size(Data) =< Window,
+    ok = write(Connection, frame(?DATA, 0, Stream, Data)),
+    Connection#connection{window = Window - iolist_size(Data)}.
+
+-spec receive_message(connection()) -> {binary(), connection()}.
+receive_message(#connection{stream = Stream} = Connection) ->
+    case receive_frame(Connection) of
+        {?DATA, _, Stream, Data, Next} ->
+            <<0, Size:32, Message:Size/binary>> = Data,
+            {Message, Next};
+        Other ->
+            receive_message(handle(Other))
+    end.
 
 %% `:method POST' and `:scheme http' are in the static table of HPACK (RFC 7541), and so are
 %% the names of the next three; the last one has its name with it.

@@ -16,7 +16,7 @@
 -spec measure(map()) -> ok.
 measure(State) ->
     {Members, Names, Started} = start(State),
-    {Ports, Etcd} = bench_etcd:start(State),
+    {Ports, Etcd} = bench_etcd:start(State, ""),
     Products = Started#{etcd => maps:get(ra, Started) ++ Etcd},
     ok = names(Names),
     Sandboxes = sandboxes(Names),
