@@ -76,6 +76,12 @@
          READ_OPTIONS | API_OPTION_IN_MEMORY, A(ID, OPTIONS))                  \
     BOTH(SANDBOXES, 1, QUORATE, "sandboxes", 0, LOCAL, READ, A(0),             \
          LIST_OPTIONS | API_OPTION_PREFIX, A(OPTIONS))                         \
+    BOTH(LOCK_INFO, 1, MANAGER, "lock_info", 1, READ, READ, A(ID),             \
+         API_OPTION_TIMEOUT, A(ID, OPTIONS))                                   \
+    BOTH(LOCKS, 1, MANAGER, "locks", 0, LOCAL, READ, A(0),                     \
+         READ_OPTIONS | API_OPTION_LIMIT | API_OPTION_AFTER |                  \
+             API_OPTION_PREFIX,                                                \
+         A(OPTIONS))                                                           \
     ONE(HAS_QUORUM, 1, MANAGER, "has_quorum", 0, LOCAL, READ, A(0), 0)         \
     ALSO(STATUS, 1, MANAGER, "status", 0, READ, READ, A(0), READ_OPTIONS,      \
          A(OPTIONS))                                                           \

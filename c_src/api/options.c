@@ -322,6 +322,9 @@ int arguments_options(struct bytes raw, struct api_request *request,
     if (rv == 0 && request->only_marked && request->worker.size > 0) {
         return arguments_fail(reason, "worker");
     }
+    if (rv == 0 && request->only_marked && request->type == API_LOCKS) {
+        return arguments_fail(reason, "failed_jobs");
+    }
     /* One that exists may have checkpoints already. A tree gets them. */
     if (rv == 0 && request->sleeps && request->type != API_CHANGE_SANDBOX &&
         !request->has_tree && !term_has(raw, "checkpoint")) {

@@ -209,6 +209,26 @@ void results_put_listed_sandbox(struct buf *buf, const struct sandbox *sandbox,
     put_silence(&map, silent_ms);
 }
 
+void results_put_listed_lock(struct buf *buf, const struct sandbox *lock)
+{
+    const struct lock_option option = lock_option_of(lock->options);
+    bool is_held = lock->status == SANDBOX_LOCKED;
+    struct term_map map = term_map_begin(buf);
+
+    pair_binary(&map, "id", lock->id);
+    if (lock->status == SANDBOX_FAILED) {
+        pair_atom(&map, "status", "failed");
+        pair_optional_raw(&map, "reason", lock->reason);
+    } else {
+        pair_atom(&map, "status", is_held ? "locked" : "unlocked");
+    }
+    pair_u64(&map, "epoch", lock->epoch);
+    pair_optional_raw(&map, "holder",
+                      is_held ? option.holder : bytes_of(NULL, 0));
+    pair_u64(&map, "ttl", option.ttl_ms);
+    pair_bool(&map, "was_acquired", option.was_acquired);
+}
+
 void results_put_conflict(struct buf *buf, const struct copy *copy)
 {
     struct term_map map = term_map_begin(buf);

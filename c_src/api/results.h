@@ -41,6 +41,9 @@ void results_put_locked(struct buf *buf, const struct sandbox *sandbox);
 void results_put_stale_epoch(struct buf *buf, uint64_t current);
 void results_put_stale_version(struct buf *buf, uint64_t epoch, uint64_t seq);
 
+/* One element of quorum_manager:locks(). */
+void results_put_listed_lock(struct buf *buf, const struct sandbox *lock);
+
 /* One element of conflict_resolver:conflicts(). */
 struct copy;
 void results_put_conflict(struct buf *buf, const struct copy *copy);

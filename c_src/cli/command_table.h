@@ -54,9 +54,12 @@
     ASK(WORKERS, "workers", client_run, workers_question, NULL, 0, ASKS,       \
         "list the workers, their load and labels",                             \
         "quorate workers   --config /etc/quorate/quorate.conf")                \
-    ASK(SANDBOXES, "sandboxes", sandboxes_run, sandboxes_question, NULL, 0,    \
+    ASK(SANDBOXES, "sandboxes", listing_run, sandboxes_question, NULL, 0,      \
         ASKS TAKES(PREFIX), "list the sandboxes and their owners",             \
         "quorate sandboxes -t q1@10.0.0.1 --timeout 30000")                    \
+    ASK(LOCKS, "locks", listing_run, locks_question, NULL, 0,                  \
+        ASKS TAKES(PREFIX), "list the locks and their holders",                \
+        "quorate locks     -t q1@10.0.0.1")                                    \
     ASK(REPLICAS, "replicas", client_run, replicas_question, NULL, 0, ASKS,    \
         "show how many states are fully replicated",                           \
         "quorate replicas  -t q1@10.0.0.1")                                    \
@@ -128,6 +131,18 @@
         "ID", 1, TAKES(TARGET) TAKES(TIMEOUT) TAKES(CONFIG),                   \
         "let the rebalancer move a sandbox",                                   \
         "quorate sandbox unpin user-42 -t q1@10.0.0.1")                        \
+    ASK(LOCK_SHOW, "lock show", client_run, lock_show_question, "ID", 1, ASKS, \
+        "show the holder and epoch of a lock",                                 \
+        "quorate lock show billing -t q1@10.0.0.1")                            \
+    ASK(LOCK_RELEASE, "lock release", lock_release_run, lock_release_question, \
+        "ID [EPOCH]", 2,                                                       \
+        TAKES(TARGET) TAKES(TIMEOUT) TAKES(CONFIG) TAKES(YES),                 \
+        "take a lock from its holder",                                         \
+        "quorate lock release billing -t q1@10.0.0.1")                         \
+    ASK(LOCK_DELETE, "lock delete", lock_delete_run, lock_delete_question,     \
+        "ID", 1, TAKES(TARGET) TAKES(TIMEOUT) TAKES(CONFIG) TAKES(YES),        \
+        "delete an unlocked lock and its state",                               \
+        "quorate lock delete billing -t q1@10.0.0.1")                          \
     ASK(STATE_HISTORY, "state history", client_run, state_history_question,    \
         "ID", 1, ASKS, "list the kept versions of a state",                    \
         "quorate state history user-42 -t q1@10.0.0.1")                        \
@@ -460,6 +475,7 @@
     GROUP("member", "add and remove members, change the leader")       \
     GROUP("cluster", "cluster version and merging")                    \
     GROUP("sandbox", "one sandbox")                                    \
+    GROUP("lock", "show, release and delete a lock")                   \
     GROUP("state", "earlier versions of the state of a sandbox")       \
     GROUP("work", "list, release and discard held work")               \
     GROUP("jobs", "list, retry, fail and discard the jobs of servers") \

@@ -133,7 +133,7 @@
            "`log level`: only this [subsystem](log-events.md)")                \
     OPTION(PREFIX, prefix, 0, TEXT, "TEXT", NULL, 0,                           \
            "only ids or keys that begin with this text",                       \
-           "`sandboxes`, `sandbox retry`, `config list`, `backup`, "           \
+           "`sandboxes`, `locks`, `sandbox retry`, `config list`, `backup`, "  \
            "`conflict`, `recover evicted`: only ids or keys that begin "       \
            "with this text")                                                   \
     OPTION(KEY_FILE, key_file, 0, PATH, "FILE", NULL, 0,                       \

@@ -79,7 +79,10 @@ static struct bucket *bucket_of(const struct apply *apply,
 
 static uint32_t tally_kinds(const struct apply *apply)
 {
-    return apply_has_version(apply, COMMAND_VERSION_7) ? TALLY_KINDS
+    if (apply_has_version(apply, COMMAND_VERSION_8)) {
+        return TALLY_KINDS;
+    }
+    return apply_has_version(apply, COMMAND_VERSION_7) ? TALLY_LOCKS
                                                        : TALLY_FAILED;
 }
 
@@ -98,13 +101,15 @@ static int count(struct apply *apply, const struct entry *entry, int change)
         {entry->store, TALLY_DEPLOYMENT, .number = entry->deployment},
         {entry->store, TALLY_ALARMS, .number = 0},
         {entry->store, TALLY_FAILED,
-         .name = has_failed ? job_marks_module(entry->id) : bytes_of(NULL, 0)}};
+         .name = has_failed ? job_marks_module(entry->id) : bytes_of(NULL, 0)},
+        {entry->store, TALLY_LOCKS, .number = 0}};
     uint32_t bucket = evicted_bucket_of(entry->id);
     int rv = 0;
 
     for (size_t i = 0; rv == 0 && i < tally_kinds(apply); i++) {
         if (keys[i].name.size > 0 || keys[i].number != 0 ||
-            (keys[i].kind == TALLY_ALARMS && entry->alarm_ms != 0)) {
+            (keys[i].kind == TALLY_ALARMS && entry->alarm_ms != 0) ||
+            (keys[i].kind == TALLY_LOCKS && entry_is_lock(entry))) {
             rv =
                 evicted_add(&apply->machine->registry, keys[i], bucket, change);
         }

@@ -213,6 +213,11 @@ struct sandbox entry_sandbox(const struct registry *registry,
     return sandbox;
 }
 
+bool entry_is_lock(const struct entry *entry)
+{
+    return options_are_of_lock(entry->record.sandbox.options);
+}
+
 bool entry_follows_recovery(const struct registry *registry,
                             const struct entry *entry)
 {

@@ -72,6 +72,8 @@ struct replica_set entry_replica_set(const struct registry *registry,
 struct sandbox entry_sandbox(const struct registry *registry,
                              const struct entry *entry);
 
+bool entry_is_lock(const struct entry *entry);
+
 /* Returns whether apply_recover_loaded() has yet to change the sandbox. */
 bool entry_follows_recovery(const struct registry *registry,
                             const struct entry *entry);

@@ -397,6 +397,8 @@ int evicted_add(struct registry *registry, struct tally_key key,
         registry_count_evicted_servers(registry, key.name, change);
     } else if (key.kind == TALLY_FAILED) {
         job_marks_count_failed(registry, key.name, change);
+    } else if (key.kind == TALLY_LOCKS) {
+        evicted->lock_counts[key.store] += (uint64_t)change;
     }
     if (tally->total == 0) {
         tree_remove(&evicted->tallies, tally);

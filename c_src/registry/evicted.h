@@ -60,6 +60,7 @@ enum tally_kind {
     TALLY_DEPLOYMENT, /* by number */
     TALLY_ALARMS,     /* number 0: those with an alarm */
     TALLY_FAILED,     /* by module: job_marks.h; since cluster version 7 */
+    TALLY_LOCKS,      /* number 0: records.h; since cluster version 8 */
     TALLY_KINDS
 };
 
@@ -116,7 +117,8 @@ struct evicted {
     uint64_t written;
     uint64_t set_id_last;
     uint64_t counts[ENTRY_STORES];
-    uint32_t unsound[ENTRY_STORES]; /* buckets */
+    uint64_t lock_counts[ENTRY_STORES]; /* those of them that are locks */
+    uint32_t unsound[ENTRY_STORES];     /* buckets */
     uint32_t set_count;
     uint32_t tally_count;
     uint32_t removal_count;
@@ -135,7 +137,7 @@ uint32_t evicted_bucket_of(struct bytes id);
 
 uint64_t evicted_count(const struct registry *registry);
 
-/* Counts the sandboxes of the registry, too. */
+/* Counts those of the registry, too. Both include locks: see records.h. */
 static inline uint64_t evicted_count_all(const struct registry *registry)
 {
     return registry->sandboxes.count + evicted_count(registry);

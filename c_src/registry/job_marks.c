@@ -41,7 +41,7 @@ const struct sandbox *job_marks_find(const struct registry *registry,
     const struct marked *marked;
 
     if (registry->unindexed_marks > 0) {
-        const struct tree *all = &registry->sandboxes_by_id;
+        const struct tree *all = &registry->sandbox_ids;
         const struct sandbox *sandbox = find(all, id, is_inclusive);
 
         while (sandbox != NULL && mark_of(sandbox) == JOB_MARK_NONE) {

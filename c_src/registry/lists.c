@@ -4,6 +4,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "registry/owners.h"
+#include "registry/records.h"
 
 #include <stdlib.h>
 
@@ -54,12 +55,6 @@ static int join(struct registry *registry, struct registry_item *item)
     return 0;
 }
 
-static bool sleeps(struct registry_item *item)
-{
-    return !item->is_name &&
-           LIST_ENTRY(item, struct sandbox, item)->status == SANDBOX_SLEEPING;
-}
-
 /* Collects the items that belong into a list, and returns their number. Counts
  * the sleeping ones, which belong into none. */
 static size_t collect(struct registry *registry, struct place *places)
@@ -74,7 +69,10 @@ static size_t collect(struct registry *registry, struct place *places)
                 ? LIST_ENTRY(item, struct registered_name, item)->list_order
                 : LIST_ENTRY(item, struct sandbox, item)->list_order;
 
-        registry->sleeping_count += sleeps(item);
+        if (!item->is_name) {
+            records_count_sleeper(registry,
+                                  LIST_ENTRY(item, struct sandbox, item));
+        }
         if (order != 0) {
             places[count++] = (struct place){.order = order, .item = item};
         }

@@ -9,6 +9,7 @@
 #include "etf/term.h"
 #include "registry/iterator.h"
 #include "registry/options.h"
+#include "registry/records.h"
 
 /* A restore or a merge may bring more than LOCKS_HELD_MAX. */
 void locks_init(struct registry *registry, uint64_t seed)
@@ -28,6 +29,7 @@ void locks_close(struct registry *registry)
     map_close(&registry->locks);
     heap_close(&registry->lock_checks);
     registry->lock_record_count = 0;
+    registry->unlocked_count = 0;
 }
 
 void locks_check(const struct registry *registry)
@@ -36,6 +38,7 @@ void locks_check(const struct registry *registry)
     size_t position = 0;
     size_t record_count = 0;
     size_t locked_count = 0;
+    size_t unlocked_count = 0;
 
     while ((sandbox = map_next(&registry->sandboxes, &position)) != NULL) {
         const struct lock *lock = registry_lock(registry, sandbox->id);
@@ -45,8 +48,11 @@ void locks_check(const struct registry *registry)
         ensure(!sandbox->is_lock || registry_status_is_idle(sandbox->status));
         record_count += sandbox->is_lock;
         locked_count += lock != NULL;
+        unlocked_count +=
+            sandbox->is_lock && sandbox->status == SANDBOX_SLEEPING;
     }
     ensure(record_count == registry->lock_record_count);
+    ensure(unlocked_count == registry->unlocked_count);
     ensure(locked_count == registry->locks.count);
     ensure(locked_count == registry->lock_checks.count);
 }
@@ -147,7 +153,7 @@ int registry_take_lock(struct registry *registry, struct sandbox *sandbox,
         return rv;
     }
     registry_iterator_before_change(registry, &sandbox->item);
-    registry->sleeping_count -= sandbox->status == SANDBOX_SLEEPING;
+    records_uncount_sleeper(registry, sandbox);
     list_remove(&sandbox->worker_link);
     sandbox->status = SANDBOX_LOCKED;
     sandbox->epoch = epoch;

@@ -45,14 +45,18 @@ bool options_have_history(struct bytes options)
     return term_find(options, "history", &value) && !term_is(value, "false");
 }
 
+bool options_are_of_lock(struct bytes options)
+{
+    return term_has(options, "lock") && !options_are_chained(options);
+}
+
 void options_note_chain(struct sandbox *sandbox)
 {
     sandbox->is_chained = options_are_chained(sandbox->options);
     sandbox->has_timers =
         sandbox->is_chained && term_has(sandbox->options, "timers");
     sandbox->has_app = sandbox->is_chained && term_has(sandbox->options, "app");
-    sandbox->is_lock =
-        !sandbox->is_chained && term_has(sandbox->options, "lock");
+    sandbox->is_lock = options_are_of_lock(sandbox->options);
 }
 
 static void copy_pair(struct term_map *map, const struct term_iterator *pair)

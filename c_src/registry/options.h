@@ -22,6 +22,8 @@ bool options_are_chained(struct bytes options);
 /* Returns whether earlier states are kept. */
 bool options_have_history(struct bytes options);
 
+bool options_are_of_lock(struct bytes options);
+
 /* Sets `is_chained`, `has_timers`, `has_app` and `is_lock` by the sandbox's
  * options. */
 void options_note_chain(struct sandbox *sandbox);

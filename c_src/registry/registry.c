@@ -14,6 +14,7 @@
 #include "registry/iterator.h"
 #include "registry/job_marks.h"
 #include "registry/locks.h"
+#include "registry/records.h"
 #include "registry/relocations.h"
 #include "registry/servers.h"
 #include "registry/tables.h"
@@ -31,7 +32,8 @@ static void init_trees(struct registry *registry)
 {
     _Static_assert(offsetof(struct sandbox, id) == 0, "the key is first");
     _Static_assert(offsetof(struct registered_name, name) == 0, "the same");
-    tree_init(&registry->sandboxes_by_id, offsetof(struct sandbox, by_id));
+    tree_init(&registry->sandbox_ids, offsetof(struct sandbox, by_id));
+    tree_init(&registry->lock_ids, offsetof(struct sandbox, by_id));
     tree_init(&registry->names_by_name,
               offsetof(struct registered_name, by_name));
     registry_init_servers(registry);
@@ -370,7 +372,10 @@ void registry_check(const struct registry *registry)
     locks_check(registry);
     while ((sandbox = map_next(&registry->sandboxes, &position)) != NULL) {
         ensure(registry_sandbox(registry, sandbox->id) == sandbox);
-        ensure(tree_from(&registry->sandboxes_by_id, sandbox->id) == sandbox);
+        ensure(
+            records_from(registry,
+                         sandbox->is_lock ? RECORDS_LOCKS : RECORDS_SANDBOXES,
+                         sandbox->id) == sandbox);
         check_sandbox(sandbox);
         failed_count += sandbox->status == SANDBOX_FAILED;
         sleeping_count += sandbox->status == SANDBOX_SLEEPING;

@@ -214,7 +214,8 @@ struct registry {
     struct map workers;
     struct map sandboxes;
     struct map names;
-    struct tree sandboxes_by_id; /* the same records, for listings */
+    struct tree sandbox_ids; /* the same records, for listings: records.h */
+    struct tree lock_ids;
     struct tree names_by_name;
     struct tree server_modules;   /* of struct server_module: servers.h */
     struct server_counts servers; /* of all modules */
@@ -250,6 +251,7 @@ struct registry {
     struct map locks;           /* of struct lock, by id: those that are held */
     struct heap lock_checks;    /* the same records */
     uint32_t lock_record_count; /* among `sandboxes`, held or not */
+    uint32_t unlocked_count;    /* those of them that are in `sleeping_count` */
     struct releases *releases;  /* releases.h; owned; NULL: none was offered */
     struct evicted *evicted;    /* evicted.h; owned; or NULL */
     /* The database has sandboxes that are not adopted yet, and in no count.

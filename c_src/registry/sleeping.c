@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "registry/alarms.h"
 #include "registry/iterator.h"
+#include "registry/records.h"
 #include "registry/relocations.h"
 #include "registry/servers.h"
 #include "registry/tables.h"
@@ -39,7 +40,7 @@ void registry_sleep(struct registry *registry, struct sandbox *sandbox)
     registry_fail_sandbox(registry, sandbox);
     troubles_fall_asleep(registry, sandbox);
     sandbox->status = SANDBOX_SLEEPING;
-    registry->sleeping_count++;
+    records_count_sleeper(registry, sandbox);
     registry_queue_sleeper(registry, sandbox);
     registry_recount_server(registry, sandbox);
 }
@@ -49,7 +50,7 @@ void registry_sleep_imported(struct registry *registry, struct sandbox *sandbox)
     ensure(sandbox->status == SANDBOX_FAILED);
     registry_iterator_before_change(registry, &sandbox->item);
     sandbox->status = SANDBOX_SLEEPING;
-    registry->sleeping_count++;
+    records_count_sleeper(registry, sandbox);
     registry_queue_sleeper(registry, sandbox);
     registry_recount_server(registry, sandbox);
 }
@@ -59,7 +60,7 @@ void registry_wake(struct registry *registry, struct sandbox *sandbox)
     ensure(sandbox->status == SANDBOX_SLEEPING);
     registry_iterator_before_change(registry, &sandbox->item);
     alarms_forget(registry, sandbox);
-    registry->sleeping_count--;
+    records_uncount_sleeper(registry, sandbox);
     list_remove(&sandbox->worker_link);
     sandbox->status = SANDBOX_FAILED;
     registry_recount_server(registry, sandbox);

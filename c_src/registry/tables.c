@@ -15,6 +15,7 @@
 #include "registry/locks.h"
 #include "registry/options.h"
 #include "registry/owners.h"
+#include "registry/records.h"
 #include "registry/releases.h"
 #include "registry/relocations.h"
 #include "registry/servers.h"
@@ -155,6 +156,12 @@ static void join_unplaced(struct registry *registry, struct sandbox *sandbox)
     registry->unplaced_count++;
 }
 
+static struct tree *ids_of(struct registry *registry,
+                           const struct sandbox *sandbox)
+{
+    return sandbox->is_lock ? &registry->lock_ids : &registry->sandbox_ids;
+}
+
 /* Adds a sandbox to the table, in no list yet, with its constant fields and
  * initial values. */
 static int new_sandbox(struct registry *registry, const struct sandbox *values,
@@ -209,7 +216,7 @@ static int new_sandbox(struct registry *registry, const struct sandbox *values,
         mem_free(sandbox);
         return rv;
     }
-    tree_add(&registry->sandboxes_by_id, sandbox);
+    tree_add(ids_of(registry, sandbox), sandbox);
     registry->lock_record_count += sandbox->is_lock;
     job_marks_add(registry, sandbox);
     registry_count_server(registry, sandbox);
@@ -393,7 +400,7 @@ void registry_take_sandbox(struct registry *registry, struct sandbox *sandbox)
 
     registry_end_relocation(registry, sandbox);
     registry_iterator_before_end(registry, &sandbox->item);
-    registry->sleeping_count -= sandbox->status == SANDBOX_SLEEPING;
+    records_uncount_sleeper(registry, sandbox);
     if (sandbox->worker != NULL) {
         leave_owner(registry, sandbox);
     } else if (sandbox->status == SANDBOX_UNPLACED) {
@@ -409,7 +416,7 @@ void registry_take_sandbox(struct registry *registry, struct sandbox *sandbox)
     sandbox->next = NULL;
     registry_uncount_server(registry, sandbox);
     job_marks_remove(registry, sandbox);
-    tree_remove(&registry->sandboxes_by_id, sandbox);
+    tree_remove(ids_of(registry, sandbox), sandbox);
     ensure(map_remove(&registry->sandboxes, sandbox->id) == sandbox);
 }
 

@@ -12,7 +12,7 @@ enum {
 
 void pages_init(struct pages *pages)
 {
-    *pages = (struct pages){0};
+    *pages = (struct pages){.module = "quorate", .function = "sandboxes"};
     buf_init(&pages->last, ID_SIZE_MAX);
 }
 
@@ -63,7 +63,7 @@ enum cli_exit pages_ask(struct pages *pages, struct client *client)
     if (pages->last.size > 0 && clock_now_ms() > pages->answered_ms + IDLE_MS) {
         ask_disconnect(client);
     }
-    call_begin(&client->call, "quorate", "sandboxes");
+    call_begin(&client->call, pages->module, pages->function);
     pages_put_options(pages, call_argument(&client->call));
     code = ask_call(client);
     pages->answered_ms = clock_now_ms();

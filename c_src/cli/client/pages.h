@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Reads the list of sandboxes, one page at a time. A member returns a limited
+ * Reads a list of sandboxes or locks, page by page. A member returns a limited
  * number of them at once, sorted by id. Private to cli/. */
 #ifndef QUORATE_CLI_CLIENT_PAGES_H
 #define QUORATE_CLI_CLIENT_PAGES_H
@@ -7,6 +7,8 @@
 #include "cli/client/ask.h"
 
 struct pages {
+    const char *module; /* of the listing; at first quorate:sandboxes/1 */
+    const char *function;
     const char *prefix;   /* of the ids; NULL: all sandboxes */
     uint64_t answered_ms; /* when the last page arrived */
     struct buf last;      /* last id, as a raw term */

@@ -3,11 +3,8 @@
  */
 #include "base/numbers.h"
 #include "cli/client/client.h"
-#include "cli/client/pages.h"
 #include "cli/commands.h"
-#include "store/clock.h"
 
-#include <stdio.h>
 #include <string.h>
 
 enum { FAILURE_WAIT_MS = 2000 };
@@ -23,67 +20,11 @@ static const struct column columns[] = {
 };
 
 const struct question sandboxes_question = {
+    .module = "quorate",
+    .function = "sandboxes",
     .name = "sandboxes",
     .columns = columns,
 };
-
-static enum cli_exit cut_off(const struct client *client,
-                             struct long_list *list)
-{
-    int rv = print_rows(list, bytes_of(NULL, 0), true);
-
-    (void)fprintf(stderr,
-                  "quorate: the list is cut off after %llu rows: %.*s; try "
-                  "again with a longer --timeout\n",
-                  (unsigned long long)list->count, (int)client->why.size,
-                  (const char *)client->why.data);
-    return rv == 0 ? CLI_EXIT_TEMPFAIL : CLI_EXIT_SOFTWARE;
-}
-
-/* The timeout is for all pages, without the time that their reader takes. */
-static enum cli_exit print_page(struct client *client, struct pages *pages,
-                                struct long_list *list, bool *ret_has_more)
-{
-    uint64_t until_ms = clock_now_ms() + client->timeout_ms;
-    enum cli_exit code = pages_ask(pages, client);
-    struct bytes rows = buf_bytes(&client->answer);
-    int rv;
-
-    if (code != CLI_EXIT_OK && list->count > 0) {
-        return cut_off(client, list);
-    }
-    code = client_check(client, code);
-    if (code != CLI_EXIT_OK) {
-        return code;
-    }
-    client->timeout_ms = (uint32_t)u64_minus(until_ms, pages->answered_ms);
-    rv = pages_take(pages, rows, ret_has_more);
-    if (!*ret_has_more) {
-        ask_disconnect(client);
-    }
-    return client_check_output(
-        client->options, rv != 0 ? rv : print_rows(list, rows, !*ret_has_more));
-}
-
-int sandboxes_run(const struct options *options)
-{
-    struct long_list list = {.question = &sandboxes_question,
-                             .output = options->output};
-    enum cli_exit code = CLI_EXIT_OK;
-    struct client client;
-    struct pages pages;
-    bool has_more = true;
-
-    ask_init(&client, options);
-    pages_init(&pages);
-    pages.prefix = options->local.prefix;
-    while (code == CLI_EXIT_OK && has_more) {
-        code = print_page(&client, &pages, &list, &has_more);
-    }
-    pages_close(&pages);
-    ask_close(&client);
-    return (int)code;
-}
 
 const struct question sandbox_show_question = {
     .module = "quorate",

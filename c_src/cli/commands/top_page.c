@@ -80,7 +80,11 @@ static void put_cluster(const struct top_page *page, struct buf *text)
     if (term_get_u64(status, "sandboxes_sleeping") > 0) {
         cells_fill(text, status, ", {sandboxes_sleeping} asleep");
     }
-    cells_fill(text, status, ")   states {store}\n");
+    buf_put_u8(text, ')');
+    if (term_get_u64(status, "locks") > 0) {
+        cells_fill(text, status, "   locks {locks} ({locks_held} held)");
+    }
+    cells_fill(text, status, "   states {store}\n");
 }
 
 /* --- Sandboxes ------------------------------------------------------------ */

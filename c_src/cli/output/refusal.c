@@ -86,6 +86,10 @@ static const struct advice general[] = {
      "see the log of that node"},
     {"sleeping", NULL, CLI_EXIT_TEMPFAIL,
      "the sandbox is sleeping; the next call wakes it"},
+    {"locked", "", CLI_EXIT_TEMPFAIL,
+     "the lock is held; stop its holder, or run `quorate lock release`"},
+    {"badarg", "not_a_sandbox", CLI_EXIT_CONFIG,
+     "this id is a lock; see `quorate lock show`"},
     {"pinned", NULL, CLI_EXIT_CONFIG, "it is pinned to its worker"},
     {"already_raised", NULL, CLI_EXIT_CONFIG,
      "the cluster has the highest version that this member knows, and older "
@@ -193,7 +197,7 @@ static bool is_detail(struct bytes detail, const char *wanted)
         return detail.size == 0;
     }
     return wanted[0] == '*' || (wanted[0] == '\0' && detail.size > 0) ||
-           term_is(detail, wanted);
+           term_is(detail, wanted) || term_untag(detail, wanted).size > 0;
 }
 
 const struct advice *refusal_find(const struct advice *table,

@@ -8,7 +8,8 @@
 /* What is wrong and what to do. A table ends with {0}. */
 struct advice {
     const char *reason;
-    /* Of {Reason, Detail}; "": any; NULL: only Reason; "*": either form. */
+    /* Of {Reason, Detail} or {Reason, {Detail, _}}; "": any; NULL: only Reason;
+     * "*": either form. */
     const char *detail;
     enum cli_exit exit;
     const char *text;

@@ -5,6 +5,7 @@
 #include "node/backups/export_page.h"
 #include "node/eviction/eviction.h"
 #include "registry/lost_states.h"
+#include "registry/records.h"
 
 enum { ENTRIES_MAX = 1024 }; /* evicted sandboxes in a page */
 
@@ -82,8 +83,8 @@ static void list_rows(const struct registry *registry, struct export_page *page,
     struct bytes last = is_beyond(evicted->last, api->backup.last)
                             ? api->backup.last
                             : evicted->last;
-    const struct tree *ids = &registry->sandboxes_by_id;
-    const struct sandbox *loaded = tree_after(ids, api->after);
+    const struct sandbox *loaded =
+        records_after(registry, RECORDS_ALL, api->after);
     size_t next = 0;
 
     for (size_t seen = 1; loaded != NULL || next < evicted->count; seen++) {
@@ -100,7 +101,7 @@ static void list_rows(const struct registry *registry, struct export_page *page,
             add_evicted(registry, page, api, &evicted->entries[next++]);
         } else {
             add_loaded(registry, page, api, loaded);
-            loaded = tree_after(ids, id);
+            loaded = records_after(registry, RECORDS_ALL, id);
         }
         if (seen == ROWS_MAX || page->records.size >= RECORDS_SIZE) {
             last = id;
@@ -133,7 +134,7 @@ void export_list_begin(struct node *node, struct export_page *page,
     const struct eviction_query query = {.after = api->after,
                                          .limit = ENTRIES_MAX};
 
-    if (api->backup.compares || !eviction_has_any(node)) {
+    if (api->backup.compares || !eviction_has_any(node, RECORDS_ALL)) {
         list_rows(&node->machine.registry, page, api,
                   &(struct eviction_page){0});
         return;

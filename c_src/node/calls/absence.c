@@ -16,8 +16,9 @@ bool absence_needs_log(const struct node *node, const struct api_request *api)
         return false;
     }
     if (api->type != API_GET_STATE) {
-        return api->type == API_SANDBOXES || api->type == API_WORKERS ||
-               api->type == API_SERVER_MODULES || api->type == API_REPLICAS;
+        return api->type == API_SANDBOXES || api->type == API_LOCKS ||
+               api->type == API_WORKERS || api->type == API_SERVER_MODULES ||
+               api->type == API_REPLICAS;
     }
     sandbox = registry_sandbox(&node->machine.registry, api->id);
     return sandbox == NULL || sandbox->mode != SANDBOX_AVAILABLE;

@@ -80,13 +80,14 @@ bool routes_lacks_sandboxes(const struct node *node,
                             const struct api_request *api)
 {
     const struct database *database = &node->machine.database;
+    bool is_listing = api->type == API_SANDBOXES || api->type == API_LOCKS;
 
     if (node->machine.registry.is_incomplete) {
-        return api->type == API_SANDBOXES && api->worker.size == 0;
+        return is_listing && api->worker.size == 0;
     }
     return node->settings->postgres_failover &&
            (database->key == 0 || database->is_adopting) &&
-           (api->id.size > 0 || api->type == API_SANDBOXES) &&
+           (api->id.size > 0 || is_listing) &&
            api->function->right != RIGHT_MANAGE;
 }
 

@@ -153,7 +153,7 @@ static const struct path paths[] = {
                 "commit_index "
                 "applied_index quorum members members_up failure_tolerance "
                 "workers store sandboxes sandboxes_failed sandboxes_sleeping "
-                "sandboxes_evicted "
+                "sandboxes_evicted locks locks_held locks_failed locks_evicted "
                 "provisional conflict_copies names moving states "
                 "states_complete uptime_ms memory_bytes"}},
     {"health",
@@ -205,6 +205,7 @@ static const struct path paths[] = {
     {"metrics", .page = page_metrics},
     {"sandboxes", .page = dashboard_sandboxes},
     {"sandbox", .page = dashboard_sandbox},
+    {"locks", .page = dashboard_locks},
     {"servers", .page = dashboard_servers},
     {"server-keys", .page = dashboard_server_keys},
     {"tree", .page = dashboard_tree},

@@ -67,7 +67,7 @@ static void was_scanned(struct node *node, void *arg, int rv,
         read->count < read->query.limit) {
         struct eviction_query more = read->query;
 
-        more.limit = 0; /* loaded sandboxes may fill many pages */
+        more.limit = 0; /* other records may fill many pages */
         rv = eviction_scan(node, &more, was_scanned, read);
         if (rv == 0) {
             return;
@@ -129,7 +129,8 @@ struct dashboard_found dashboard_scan(struct node *node,
     if (node->dashboard->found != NULL) {
         return *node->dashboard->found;
     }
-    if (eviction_has_any(node) && query->prefix.size <= REGISTRY_ID_SIZE_MAX) {
+    if (eviction_has_any(node, query->kind) &&
+        query->prefix.size <= REGISTRY_ID_SIZE_MAX) {
         found.rv = begin_read(node, request, query);
         answer->is_pending = found.rv == 0;
     }
@@ -167,6 +168,9 @@ bool dashboard_find(struct node *node, const struct http_request *request,
         ret->evicted = entry_sandbox(registry, found.page.entries);
         ret->sandbox = &ret->evicted;
         ret->alarm_ms = found.page.entries->alarm_ms;
+    }
+    if (ret->sandbox != NULL && ret->sandbox->is_lock) {
+        ret->sandbox = NULL;
     }
     return dashboard_has_found(answer, &found);
 }

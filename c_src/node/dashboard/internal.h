@@ -135,6 +135,8 @@ void dashboard_sandboxes(struct node *node, const struct http_request *request,
                          struct http_answer *answer);
 void dashboard_sandbox(struct node *node, const struct http_request *request,
                        struct http_answer *answer);
+void dashboard_locks(struct node *node, const struct http_request *request,
+                     struct http_answer *answer);
 void dashboard_events(struct node *node, const struct http_request *request,
                       struct http_answer *answer);
 

@@ -166,6 +166,7 @@ static struct dashboard_found find_evicted(struct node *node,
     const struct eviction_query query = {
         .after = search->after,
         .prefix = search->text,
+        .kind = RECORDS_SANDBOXES,
         .limit = has_text ? DASHBOARD_ROWS_MAX : (uint32_t)search->limit};
     struct dashboard_found found = {.rv = 0};
 
@@ -176,7 +177,9 @@ static struct dashboard_found find_evicted(struct node *node,
         found = dashboard_scan(node, request, answer, &query);
     }
     *ret_count = (uint32_t)(has_text ? found.page.count
-                                     : evicted_count(&node->machine.registry));
+                                     : records_count(&node->machine.registry,
+                                                     RECORDS_SANDBOXES)
+                                           .evicted);
     found.page.count = shows_sleeping(search) ? found.page.count : 0;
     return found;
 }

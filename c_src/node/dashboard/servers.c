@@ -68,6 +68,7 @@ void dashboard_server_keys(struct node *node,
 {
     char texts[3][HTTP_TARGET_SIZE_MAX];
     struct eviction_query query = {
+        .kind = RECORDS_SANDBOXES,
         .prefix = http_request_value(request, "prefix", texts[0]),
         .after = http_request_value(request, "after", texts[1])};
     struct bytes status = http_request_value(request, "status", texts[2]);

@@ -61,14 +61,15 @@ bool eviction_is_nearly_full(const struct node *node)
 /* Returns whether any sandbox may be evicted now. `unsound` counts a store's
  * unchecked and lost buckets, whose counts prove nothing. Nor do the counts of
  * an incomplete registry. */
-bool eviction_has_any(const struct node *node)
+bool eviction_has_any(const struct node *node, enum record_kind kind)
 {
-    const struct evicted *evicted = node->machine.registry.evicted;
+    const struct registry *registry = &node->machine.registry;
+    const struct evicted *evicted = registry->evicted;
 
-    return evicted != NULL && (evicted_count(&node->machine.registry) > 0 ||
-                               node->machine.registry.is_incomplete ||
-                               evicted->unsound[ENTRIES_MEMBERS] > 0 ||
-                               evicted->unsound[ENTRIES_DATABASE] > 0);
+    return evicted != NULL &&
+           (records_count(registry, kind).evicted > 0 ||
+            registry->is_incomplete || evicted->unsound[ENTRIES_MEMBERS] > 0 ||
+            evicted->unsound[ENTRIES_DATABASE] > 0);
 }
 
 /* The stores belong to higher parts, which offer them by `entry_store`. */

@@ -21,6 +21,7 @@
 #include "node/shared/entry_store.h"
 #include "node/shared/node.h"
 #include "node/shared/parts.h"
+#include "registry/records.h"
 
 extern const struct part eviction_part;
 
@@ -72,6 +73,7 @@ struct command eviction_load_command(const struct node *node,
 struct eviction_query {
     struct bytes after;
     struct bytes prefix;
+    enum record_kind kind;
     bool has_bucket;
     uint32_t bucket;
     uint32_t limit;           /* for each store; 0: as many as possible */
@@ -95,7 +97,7 @@ int eviction_scan(struct node *node, const struct eviction_query *query,
                   eviction_page_fn *done, void *arg) MUST_USE;
 
 /* Returns whether a listing needs eviction_scan(). */
-bool eviction_has_any(const struct node *node);
+bool eviction_has_any(const struct node *node, enum record_kind kind);
 
 /* --- Buckets that aren't sound -------------------------------------------- */
 

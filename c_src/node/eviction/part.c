@@ -42,7 +42,8 @@ static void return_memory(struct node *node)
 
     if (count > eviction->peak) {
         eviction->peak = count;
-    } else if (eviction->peak - count >= TRIM_STEP && eviction_has_any(node)) {
+    } else if (eviction->peak - count >= TRIM_STEP &&
+               eviction_has_any(node, RECORDS_ALL)) {
         eviction->peak = count;
         eviction->trims_left = TRIMS;
     }
@@ -94,7 +95,8 @@ static void close_eviction(struct node *node)
     }
 }
 
-METRIC_READ(evicted, evicted_count(&node->machine.registry))
+METRIC_READ(evicted,
+            records_count(&node->machine.registry, RECORDS_SANDBOXES).evicted)
 METRIC_READ(evictions, node->eviction->evictions)
 METRIC_READ(loaded, node->eviction->loaded)
 
@@ -103,10 +105,12 @@ static const struct metric eviction_metrics[] = {
      "Sleeping sandboxes that are only on disk or in the database.",
      .read = read_evicted, .status = "sandboxes_evicted"},
     {"quorate_sandbox_evictions_total", METRIC_COUNTER, METRIC_COUNT,
-     "Sleeping sandboxes that were evicted from the members' memory.",
+     "Sleeping sandboxes and unlocked locks that were evicted from the "
+     "members' memory.",
      .read = read_evictions},
     {"quorate_sandbox_loads_total", METRIC_COUNTER, METRIC_COUNT,
-     "Evicted sandboxes that were loaded again.", .read = read_loaded},
+     "Evicted sandboxes and locks that were loaded again.",
+     .read = read_loaded},
     {0},
 };
 

@@ -83,7 +83,8 @@ static bool needs(const struct registry *registry, const struct read *read,
     }
     return read->query.has_bucket
                ? !bucket_is_empty(&evicted->buckets[store][read->query.bucket])
-               : evicted->counts[store] > 0 || evicted->unsound[store] > 0;
+               : records_evicted_in(registry, read->query.kind, store) > 0 ||
+                     evicted->unsound[store] > 0;
 }
 
 static void ask(struct node *node, struct read *read)
@@ -311,7 +312,9 @@ static void keep_evicted(const struct registry *registry,
         }
         if (!bytes_equal(entry.id, previous) &&
             !read->query.skips[entry.store] &&
-            entry_is_evicted(registry, &entry)) {
+            entry_is_evicted(registry, &entry) &&
+            (read->query.kind == RECORDS_ALL ||
+             records_include(read->query.kind, entry_is_lock(&entry)))) {
             entries[page->count++] = entry;
         }
         previous = entry.id;

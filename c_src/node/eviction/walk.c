@@ -8,12 +8,11 @@
 static const struct sandbox *find_loaded(const struct sandbox_walk *walk,
                                          struct bytes id, bool is_inclusive)
 {
-    const struct tree *ids = &walk->registry->sandboxes_by_id;
-
     if (walk->only_marked) {
         return job_marks_find(walk->registry, id, is_inclusive);
     }
-    return is_inclusive ? tree_from(ids, id) : tree_after(ids, id);
+    return is_inclusive ? records_from(walk->registry, walk->kind, id)
+                        : records_after(walk->registry, walk->kind, id);
 }
 
 void sandbox_walk_begin(struct sandbox_walk *walk,
@@ -23,6 +22,7 @@ void sandbox_walk_begin(struct sandbox_walk *walk,
 {
     *walk = (struct sandbox_walk){.registry = registry,
                                   .prefix = query->prefix,
+                                  .kind = query->kind,
                                   .only_marked = query->only_marked};
     walk->loaded = bytes_compare(query->after, query->prefix) < 0
                        ? find_loaded(walk, query->prefix, true)

@@ -10,6 +10,7 @@ struct sandbox_walk {
     const struct registry *registry;
     struct eviction_page page; /* what is left of it */
     struct bytes prefix;
+    enum record_kind kind;
     bool only_marked;
     const struct sandbox *loaded; /* the next one of the registry */
     struct sandbox evicted;       /* the last one of the page */

@@ -111,7 +111,8 @@ static bool operator_deletes(const struct link *link,
                              const struct api_request *api)
 {
     return (api->type == API_STOP_SANDBOX || api->type == API_RETRY_SANDBOX ||
-            api->type == API_DISCARD_COPY || api->type == API_DISCARD_COPIES) &&
+            api->type == API_DISCARD_COPY || api->type == API_DISCARD_COPIES ||
+            api->type == API_RELEASE_LOCK) &&
            is_command_line(link);
 }
 

@@ -18,11 +18,16 @@
 
 struct term_map;
 
+struct obstacle_pass {
+    uint32_t sandboxes[OBSTACLES];
+    uint32_t evictable_locks;
+};
+
 struct obstacle_counts {
     size_t position; /* in the table of sandboxes */
     uint64_t due_ms;
-    uint32_t counting[OBSTACLES];
-    uint32_t counted[OBSTACLES]; /* by the last complete pass */
+    struct obstacle_pass counting;
+    struct obstacle_pass counted; /* the last complete pass */
 };
 
 struct capacity {

@@ -29,19 +29,25 @@ static void count_some(struct node *node)
     uint64_t soon_ms = eviction_soon_ms(node);
 
     if (counts->position == 0) {
-        memset(counts->counting, 0, sizeof(counts->counting));
+        counts->counting = (struct obstacle_pass){0};
     }
     for (int i = 0; i <= SANDBOXES_A_TICK; i++) {
         const struct sandbox *sandbox =
             map_next(&registry->sandboxes, &counts->position);
+        enum evicted_obstacle obstacle;
 
         if (sandbox == NULL) {
-            memcpy(counts->counted, counts->counting, sizeof(counts->counted));
+            counts->counted = counts->counting;
             counts->position = 0;
             counts->due_ms = node->now_ms + PAUSE_MS;
             return;
         }
-        counts->counting[evicted_obstacle(registry, sandbox, soon_ms)]++;
+        obstacle = evicted_obstacle(registry, sandbox, soon_ms);
+        if (sandbox->is_lock) {
+            counts->counting.evictable_locks += obstacle == OBSTACLE_NONE;
+        } else {
+            counts->counting.sandboxes[obstacle]++;
+        }
     }
 }
 
@@ -54,9 +60,12 @@ void capacity_count_obstacles(struct node *node)
 
 uint64_t capacity_evictable(const struct node *node)
 {
+    const struct obstacle_pass *counted =
+        &node->monitoring->capacity.obstacles.counted;
+
     return find_general_reason(node) != NULL
                ? 0
-               : node->monitoring->capacity.obstacles.counted[OBSTACLE_NONE];
+               : counted->sandboxes[OBSTACLE_NONE] + counted->evictable_locks;
 }
 
 void capacity_put_obstacles(struct node *node, struct term_map *map)
@@ -67,17 +76,19 @@ void capacity_put_obstacles(struct node *node, struct term_map *map)
         counts->position = 0;
         count_some(node);
     }
-    pair_u64(map, "evictable", capacity_evictable(node));
+    pair_u64(
+        map, "evictable",
+        u64_minus(capacity_evictable(node), counts->counted.evictable_locks));
     pair_key(map, "not_evictable");
     for (size_t i = 0; i < OBSTACLES; i++) {
         const char *reason =
             i == OBSTACLE_NONE ? find_general_reason(node) : reasons[i];
 
-        if (reason != NULL && counts->counted[i] > 0) {
+        if (reason != NULL && counts->counted.sandboxes[i] > 0) {
             struct term_map row = term_map_begin(term_cons(map->buf));
 
             pair_atom(&row, "reason", reason);
-            pair_u64(&row, "sandboxes", counts->counted[i]);
+            pair_u64(&row, "sandboxes", counts->counted.sandboxes[i]);
         }
     }
     etf_put_nil(map->buf);

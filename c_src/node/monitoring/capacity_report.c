@@ -6,6 +6,7 @@
 #include "node/monitoring/tolerance.h"
 #include "node/postgres/postgres.h"
 #include "node/states/states.h"
+#include "registry/records.h"
 
 #include <assert.h>
 
@@ -107,7 +108,7 @@ static uint64_t share_of_disk(const struct node *node,
     return u64_minus(disk->limit, disk->used) / 100 * percent;
 }
 
-/* Returns how many sandboxes of the present average size fill the first disk or
+/* Returns how many states of the present average size fill the first disk or
  * state store; 0: unknown. Those in PostgreSQL take no space here. */
 static uint64_t find_disk_limit(const struct node *node)
 {
@@ -141,9 +142,11 @@ static void put_eviction(struct node *node, struct buf *result)
 {
     struct term_map map = term_map_begin(result);
     uint64_t limit = find_disk_limit(node);
+    const struct record_counts counts =
+        records_count(&node->machine.registry, RECORDS_SANDBOXES);
 
-    pair_u64(&map, "sandboxes", evicted_count_all(&node->machine.registry));
-    pair_u64(&map, "evicted", evicted_count(&node->machine.registry));
+    pair_u64(&map, "sandboxes", counts.all);
+    pair_u64(&map, "evicted", counts.evicted);
     pair_u64_if(&map, "disk_limit", limit != 0, limit);
     capacity_put_obstacles(node, &map);
 }

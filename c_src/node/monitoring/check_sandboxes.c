@@ -12,6 +12,7 @@
 #include "node/workers/workers.h"
 #include "registry/conflict_copies.h"
 #include "registry/job_marks.h"
+#include "registry/records.h"
 #include "registry/tree_spec.h"
 #include "registry/troubles.h"
 
@@ -175,8 +176,13 @@ void check_sandboxes_unplaced(const struct node *node,
 
 void check_sandboxes_failed(const struct node *node, struct findings *findings)
 {
-    add_count(findings, sandboxes_count_failed(node) -
+    add_count(findings, records_failed_sandboxes(&node->machine.registry) -
                             node->machine.registry.quarantined_count);
+}
+
+void check_locks_failed(const struct node *node, struct findings *findings)
+{
+    add_count(findings, records_failed_locks(&node->machine.registry));
 }
 
 void check_sandbox_quarantined(const struct node *node,

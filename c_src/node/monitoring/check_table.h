@@ -465,7 +465,8 @@
           "uses most, split its work.")                                        \
     CHECK(sandboxes_filling, CLUSTER, WARNING, 0,                              \
           "The cluster has more than 80 % of the 1,000,000 sandboxes that "    \
-          "it can keep in memory. Evicted sandboxes don't count.",             \
+          "it can keep in memory. Locks count too, unless they are "           \
+          "evicted, as sleeping sandboxes can be.",                            \
           "At 100 %, new sandboxes are refused with `too_many_sandboxes`.",    \
           "Let sandboxes sleep; see `quorate capacity`. Stopping a "           \
           "sandbox deletes its state.")                                        \
@@ -506,6 +507,13 @@
           "start it empty. With `entry_lost`, call the server, or "            \
           "`quorate:ensure_sandbox/3`. Otherwise fix the cause, and run "      \
           "`quorate sandbox retry ID`.")                                       \
+    CHECK(locks_failed, CLUSTER, WARNING, 0,                                   \
+          "Locks have lost their state, or their restore has not finished.",   \
+          "Nobody can acquire them, so that no holder mistakes a lost state "  \
+          "for an empty state.",                                               \
+          "`quorate locks` shows them as `failed`. Run `quorate backup "       \
+          "restore URL --sandbox ID`. To give up a state instead, run "        \
+          "`quorate lock delete ID`; the next holder then starts empty.")      \
     CHECK(budget_exceeded, CLUSTER, WARNING, 0,                                \
           "Sandboxes have exceeded their `budget` within the last minute.",    \
           "By the `action` of its budget, each sandbox keeps running, is "     \

@@ -76,7 +76,8 @@ static void for_restore(const struct node *node, struct buf *text)
     }
 }
 
-static const struct sandbox *find_failed(const struct registry *registry)
+static const struct sandbox *find_failed(const struct registry *registry,
+                                         bool is_lock)
 {
     const struct sandbox *sandbox;
     size_t position = 0;
@@ -85,32 +86,47 @@ static const struct sandbox *find_failed(const struct registry *registry)
          seen < SANDBOXES_SEARCHED_MAX &&
          (sandbox = map_next(&registry->sandboxes, &position)) != NULL;
          seen++) {
-        if (sandbox->status == SANDBOX_FAILED) {
+        if (sandbox->status == SANDBOX_FAILED && sandbox->is_lock == is_lock) {
             return sandbox;
         }
     }
     return NULL;
 }
 
-static void for_failed(const struct node *node, struct buf *text)
+static void put_restore(const struct node *node, const struct sandbox *record,
+                        struct buf *text)
 {
     const struct backups_repositories *used = &node->machine.repositories;
-    const struct sandbox *sandbox = find_failed(&node->machine.registry);
 
-    if (sandbox == NULL) {
-        return;
-    }
-    if (lost_state_is_recorded(sandbox)) {
-        buf_printf(text, "quorate backup restore");
-        put_word(
-            text,
-            bytes_of_string(used->count > 0 ? used->entries[0].location : ""),
-            "URL");
-        buf_printf(text, " --hold-timers --sandbox");
-    } else {
+    buf_printf(text, "quorate backup restore");
+    put_word(text,
+             bytes_of_string(used->count > 0 ? used->entries[0].location : ""),
+             "URL");
+    buf_printf(text, "%s --sandbox", record->is_lock ? "" : " --hold-timers");
+    put_word(text, record->id, "ID");
+}
+
+static void for_failed(const struct node *node, struct buf *text)
+{
+    const struct sandbox *sandbox = find_failed(&node->machine.registry, false);
+
+    if (sandbox != NULL && lost_state_is_recorded(sandbox)) {
+        put_restore(node, sandbox, text);
+    } else if (sandbox != NULL) {
         buf_printf(text, "quorate sandbox show");
+        put_word(text, sandbox->id, "ID");
     }
-    put_word(text, sandbox->id, "ID");
+}
+
+static void for_failed_lock(const struct node *node, struct buf *text)
+{
+    const struct sandbox *lock = find_failed(&node->machine.registry, true);
+
+    if (lock != NULL && lost_state_is_recorded(lock)) {
+        put_restore(node, lock, text);
+    } else {
+        buf_printf(text, "quorate locks");
+    }
 }
 
 static void for_unreachable(const struct node *node, struct buf *text)
@@ -137,6 +153,7 @@ static const struct {
     {.check = "postgres_fenced", .put = for_fenced},
     {.check = "restore_incomplete", .put = for_restore},
     {.check = "sandboxes_failed", .put = for_failed},
+    {.check = "locks_failed", .put = for_failed_lock},
     {.check = "evicted_unreachable", .put = for_unreachable},
     {.check = "evicted_lost", .command = "quorate recover evicted"},
     {.check = "states_without_entry",

@@ -122,7 +122,7 @@ void lost_rows_continue(struct node *node)
             (struct lost_rows){.generation = node->machine.database.generation};
     }
     query = next_query(pass);
-    if (eviction_has_any(node)) {
+    if (eviction_has_any(node, RECORDS_ALL)) {
         pass->is_asking = eviction_scan(node, &query, scanned, NULL) == 0;
     } else {
         send_page(node, NULL);

@@ -28,6 +28,7 @@ static void free_tally(struct node *node, struct tally *tally)
 static struct eviction_query query_of(const struct tally *tally)
 {
     return (struct eviction_query){.after = id_buf_bytes(&tally->after),
+                                   .kind = RECORDS_SANDBOXES,
                                    .limit = EXAMINED_MAX};
 }
 

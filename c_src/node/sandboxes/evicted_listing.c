@@ -1,9 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
- * quorate:sandboxes() while some are evicted, or for marked servers. Callers
- * take a short list for the end, so it reads pages until it has `limit` rows,
- * or answers with an error.
- */
-#include "api/results.h"
+ * The lists of sandboxes and of locks while some are evicted, and that of
+ * marked servers. Callers take a short list for the end, so it reads pages
+ * until it has `limit` rows, or answers with an error. */
 #include "base/err.h"
 #include "base/mem.h"
 #include "etf/build.h"
@@ -54,14 +52,13 @@ static void was_scanned(struct node *node, void *arg, int rv,
     for (; listing->count < request->api.limit &&
            (sandbox = sandbox_walk_next(&walk)) != NULL;
          listing->count++) {
-        results_put_listed_sandbox(&listing->rows, sandbox,
-                                   worker_silence(node, sandbox->worker));
+        listings_put_row(node, sandbox, &listing->rows);
     }
     rv = buf_error(&listing->rows);
     if (rv == 0 && listing->count < request->api.limit && page->last.size > 0) {
         uint8_t *room = listing->after;
 
-        /* Tombstones may fill many pages. */
+        /* Tombstones, or records of the other kind, may fill many pages. */
         listing->query.after = bytes_copy_to(&room, page->last);
         listing->query.limit = (uint32_t)size_min(
             2 * (size_t)listing->query.limit + PAGE_MIN, ENTRY_JOB_ITEMS_MAX);
@@ -73,11 +70,17 @@ static void was_scanned(struct node *node, void *arg, int rv,
     end(node, request, listing, rv);
 }
 
+static enum record_kind kind_of(const struct api_request *api)
+{
+    return api->type == API_LOCKS ? RECORDS_LOCKS : RECORDS_SANDBOXES;
+}
+
 /* An evicted sandbox has no worker. */
 bool evicted_listing_try(struct node *node, const struct api_request *api,
                          struct buf *result)
 {
-    if (api->only_marked || (api->worker.size == 0 && eviction_has_any(node))) {
+    if (api->only_marked ||
+        (api->worker.size == 0 && eviction_has_any(node, kind_of(api)))) {
         return false;
     }
     listings_put(node, api, result);
@@ -102,6 +105,7 @@ void evicted_listing_start(struct node *node, struct request *request)
     listing->query = (struct eviction_query){
         .after = request->api.after,
         .prefix = request->api.prefix,
+        .kind = kind_of(&request->api),
         .only_marked = request->api.only_marked,
         .limit = (uint32_t)size_min(request->api.limit, ENTRY_JOB_ITEMS_MAX)};
     buf_init(&listing->rows, (size_t)request->api.limit * ROW_SIZE_MAX);

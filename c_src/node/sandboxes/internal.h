@@ -21,12 +21,16 @@ extern const struct handler policies_handlers[];
 extern const struct handler sandboxes_handlers[];
 extern const struct handler sleeping_handlers[];
 
-/* The handler of quorate:sandboxes(). */
+/* The handler of quorate:sandboxes() and quorum_manager:locks(). */
 bool evicted_listing_try(struct node *node, const struct api_request *api,
                          struct buf *result);
 void evicted_listing_start(struct node *node, struct request *request);
 
-/* Appends a list of sandboxes, names or conflict copies. */
+/* Appends a row of either list. */
+void listings_put_row(const struct node *node, const struct sandbox *record,
+                      struct buf *result);
+
+/* Appends a list of sandboxes, locks, names or conflict copies. */
 void listings_put(struct node *node, const struct api_request *api,
                   struct buf *result);
 

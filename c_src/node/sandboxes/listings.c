@@ -1,27 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Lists of sandboxes and names: the first `limit` matches after `after`, in
- * byte order. Callers get more by asking again with the last one. */
+ * Lists of sandboxes, locks and names: the first `limit` matches after `after`,
+ * in byte order. Callers get more by asking again with the last one. */
 #include "api/results.h"
 #include "base/smallest.h"
 #include "etf/build.h"
 #include "node/sandboxes/internal.h"
 #include "registry/conflict_copies.h"
 
-/* Without a walk over all of them: there may be a million. */
-uint64_t sandboxes_count_failed(const struct node *node)
-{
-    const struct registry *registry = &node->machine.registry;
-    uint64_t without_owner = registry->sandboxes.count;
-    const struct worker *worker;
-    size_t position = 0;
-
-    while ((worker = map_next(&registry->workers, &position)) != NULL) {
-        without_owner -= worker->sandbox_count;
-    }
-    return without_owner - registry->unplaced_count - registry->sleeping_count;
-}
-
-/* Sandboxes, or names. A record begins with its key. */
+/* Sandboxes, locks, or names. A record begins with its key. */
 struct listing {
     const struct tree *all;
     size_t count; /* of all */
@@ -91,6 +77,17 @@ static void find_owned(const struct listing *listing, struct smallest *found)
     smallest_sort(found);
 }
 
+void listings_put_row(const struct node *node, const struct sandbox *record,
+                      struct buf *result)
+{
+    if (record->is_lock) {
+        results_put_listed_lock(result, record);
+    } else {
+        results_put_listed_sandbox(result, record,
+                                   worker_silence(node, record->worker));
+    }
+}
+
 static void put_listing(const struct node *node, const struct api_request *api,
                         const struct listing *listing, struct buf *result)
 {
@@ -110,10 +107,7 @@ static void put_listing(const struct node *node, const struct api_request *api,
         if (api->type == API_NAMES) {
             results_put_name(result, found.entries[i].value);
         } else {
-            const struct sandbox *sandbox = found.entries[i].value;
-
-            results_put_listed_sandbox(result, sandbox,
-                                       worker_silence(node, sandbox->worker));
+            listings_put_row(node, found.entries[i].value, result);
         }
     }
     etf_put_nil(result);
@@ -126,7 +120,8 @@ static void put_sandboxes(const struct node *node,
     const struct registry *registry = &node->machine.registry;
     const struct worker *worker = registry_worker(registry, api->worker);
     const struct listing listing = {
-        .all = &registry->sandboxes_by_id,
+        .all = api->type == API_LOCKS ? &registry->lock_ids
+                                      : &registry->sandbox_ids,
         .count = registry->sandboxes.count,
         .prefix = api->prefix,
         .after = api->after,
@@ -176,7 +171,7 @@ void listings_put(struct node *node, const struct api_request *api,
 {
     if (api->type == API_NAMES) {
         put_names(node, api, result);
-    } else if (api->type != API_SANDBOXES) {
+    } else if (api->type != API_SANDBOXES && api->type != API_LOCKS) {
         put_conflicts(node, api, result);
     } else {
         put_sandboxes(node, api, result);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Queries about a sandbox or a name in the log. */
+ * Queries about a sandbox, a lock or a name in the log. */
 #include "api/results.h"
 #include "base/err.h"
 #include "node/sandboxes/internal.h"
@@ -41,6 +41,22 @@ static void put_about_sandbox(struct node *node, const struct api_request *api,
     }
 }
 
+static void put_about_lock(struct node *node, const struct api_request *api,
+                           struct buf *result)
+{
+    const struct sandbox *record = requests_sandbox(node, api->id);
+
+    if (record == NULL) {
+        results_put_error_code(result, ERR_NOT_FOUND);
+    } else if (!record->is_lock) {
+        results_put_advice(result, "not_a_lock",
+                           "this id is a sandbox; use quorate:sandbox/1");
+    } else {
+        results_put_ok_tuple(result, 2);
+        results_put_listed_lock(result, record);
+    }
+}
+
 static void put_about_name(struct node *node, const struct api_request *api,
                            struct buf *result)
 {
@@ -63,6 +79,10 @@ const struct handler lookup_handlers[] = {
     {.type = API_WHEREIS, .answer = put_about_name},
     {.type = API_LOOKUP, .answer = put_about_name},
     {.type = API_SANDBOXES,
+     .try_answer = evicted_listing_try,
+     .at_read = evicted_listing_start},
+    {.type = API_LOCK_INFO, .answer = put_about_lock},
+    {.type = API_LOCKS,
      .try_answer = evicted_listing_try,
      .at_read = evicted_listing_start},
     {.type = API_NAMES, .answer = listings_put},

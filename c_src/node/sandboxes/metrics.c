@@ -2,13 +2,22 @@
 #include "node/sandboxes/internal.h"
 #include "node/shared/metric_read.h"
 #include "registry/conflict_copies.h"
-#include "registry/evicted.h"
+#include "registry/records.h"
 
-METRIC_READ(sandboxes, evicted_count_all(&node->machine.registry))
-METRIC_READ(failed, sandboxes_count_failed(node))
+static struct record_counts count(const struct node *node,
+                                  enum record_kind kind)
+{
+    return records_count(&node->machine.registry, kind);
+}
+
+METRIC_READ(sandboxes, count(node, RECORDS_SANDBOXES).all)
+METRIC_READ(failed, records_failed_sandboxes(&node->machine.registry))
 METRIC_READ(quarantined, node->machine.registry.quarantined_count)
-METRIC_READ(sleeping, node->machine.registry.sleeping_count +
-                          evicted_count(&node->machine.registry))
+METRIC_READ(sleeping, count(node, RECORDS_SANDBOXES).sleeping)
+METRIC_READ(locks, count(node, RECORDS_LOCKS).all)
+METRIC_READ(locks_held, node->machine.registry.locks.count)
+METRIC_READ(locks_failed, records_failed_locks(&node->machine.registry))
+METRIC_READ(locks_evicted, count(node, RECORDS_LOCKS).evicted)
 METRIC_READ(copies, node->machine.registry.copy_count)
 METRIC_READ(restore_copies,
             registry_count_restore_copies(&node->machine.registry))
@@ -28,6 +37,19 @@ const struct metric sandboxes_metrics[] = {
     {"quorate_sandboxes_sleeping", METRIC_GAUGE, METRIC_COUNT,
      "Sleeping sandboxes.", .read = read_sleeping,
      .status = "sandboxes_sleeping"},
+    {"quorate_locks", METRIC_GAUGE, METRIC_COUNT,
+     "Locks in the cluster, held or not, including ids that were only written "
+     "without an epoch.",
+     .read = read_locks, .status = "locks"},
+    {"quorate_locks_held", METRIC_GAUGE, METRIC_COUNT, "Locks that are held.",
+     .read = read_locks_held, .status = "locks_held"},
+    {"quorate_locks_failed", METRIC_GAUGE, METRIC_COUNT,
+     "Locks that can't be acquired, because their state is lost or is being "
+     "restored.",
+     .read = read_locks_failed, .status = "locks_failed"},
+    {"quorate_locks_evicted", METRIC_GAUGE, METRIC_COUNT,
+     "Unlocked locks that are only on disk or in the database.",
+     .read = read_locks_evicted, .status = "locks_evicted"},
     {"quorate_conflict_copies", METRIC_GAUGE, METRIC_COUNT,
      "States of sandboxes that ran twice, kept until someone decides.",
      .read = read_copies, .status = "conflict_copies"},

@@ -43,9 +43,6 @@ struct sandbox_label {
 };
 struct sandbox_label sandboxes_label(const struct sandbox *sandbox);
 
-/* Those that are not tried any more. */
-uint64_t sandboxes_count_failed(const struct node *node);
-
 /* The command that gives what was asked to be created to this worker; borrows
  * from both. */
 struct command sandboxes_claim(const struct node *node,

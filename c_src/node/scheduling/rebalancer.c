@@ -23,6 +23,7 @@
 #include "etf/writer.h"
 #include "node/calls/requests.h"
 #include "node/scheduling/internal.h"
+#include "registry/records.h"
 #include "registry/releases.h"
 
 enum {
@@ -141,7 +142,7 @@ static bool has_joined(const struct registry *registry,
 {
     return worker->lease != 0 && worker->standing == WORKER_OPEN &&
            2 * registry->workers.count * worker->sandbox_count <
-               registry->sandboxes.count;
+               registry->sandboxes.count - registry->lock_record_count;
 }
 
 /* Gives each worker a row. The rows don't change while sandboxes move. */

@@ -21,6 +21,7 @@
 -define(TOKEN, "a token of the test").
 -define(SECRET, <<"not-for-browsers">>).
 -define(MARKUP, <<"<img src=x onerror=alert(1)>'\"&amp; $(id) #?/%41 ü"/utf8>>).
+-define(MARKUP_LOCK, <<?MARKUP/binary, "!">>).
 -define(NOT_UTF8, <<"-raw", 255, 10>>).
 -define(TARGET, "q1@10.77.1.2=10.77.1.2:4370").
 -define(CARTS, 60).
@@ -35,7 +36,7 @@ all() ->
      earlier_owners_are_shown, capacity_is_shown, backups_and_alerts_are_shown,
      timers_are_shown, text_stays_text, violations_are_shown, the_configuration_is_shown,
      the_store_is_shown, failing_work_precedes_standing_warnings,
-     releases_are_shown, a_finding_has_its_command, no_secret_is_served,
+     releases_are_shown, locks_are_shown, a_finding_has_its_command, no_secret_is_served,
      the_reference_names_every_field, other_origins_read_nothing, a_hidden_page_is_silent,
      themes_and_phones, partitions_are_shown, a_minority_still_shows, the_token_is_asked_for,
      a_hundred_thousand_are_searched]
@@ -117,7 +118,7 @@ every_view_is_a_click_away(Config) ->
     Size = lists:sum([byte_size(element(3, {200, _, _} = get(Config, ["/", File], [])))
                       || File <- filelib:wildcard("*", www())]),
     ct:pal("the files have ~b bytes", [Size]),
-    ?assert(Size > 0 andalso Size =< 145000).
+    ?assert(Size > 0 andalso Size =< 150000).
 
 the_keyboard_is_enough(Config) ->
     B = open(Config, ""),
@@ -182,6 +183,40 @@ releases_are_shown(Config) ->
     B = open(Config, "releases"),
     await_view(B, "Releases"),
     true = await(B, "texts('.empty strong').join() === 'No applications'").
+
+locks_are_shown(Config) ->
+    Ask = fun(Function, Args) ->
+        quorate_ct:ask(hd(?config(workers, Config)), #{node => list_to_atom(ct_net:member(1))},
+                       Function, Args)
+    end,
+    Held = [{<<"billing">>, 'shop@10.77.1.2'}, {?MARKUP_LOCK, #{host => ?MARKUP}}],
+    Written = [<<"report-", (integer_to_binary(N))/binary>> || N <- lists:seq(10, 69)],
+    [_, Epoch] =
+        [map_get(epoch, element(2, {ok, _} = Ask({quorum_manager, acquire_lock},
+                                                 [Id, #{holder => Holder, ttl => 60000}])))
+         || {Id, Holder} <- Held],
+    _ = [{ok, _} = Ask({state_replicator, replicate_state}, [Id, ?SECRET]) || Id <- Written],
+    B = open(Config, ""),
+    true = await(B, "texts('.tile strong').slice(2, 4).join() === '62,2 of 62'"),
+    screenshot(B, "locks-overview"),
+    click(B, ".tile[href='#/locks']"),
+    await_view(B, "Locks"),
+    ?assertEqual([?MARKUP_LOCK, <<"billing">> | lists:sublist(Written, 48)], texts(B, ".rows a")),
+    ?assertMatch([<<"Locked">>, <<"Locked">>, <<"Unlocked">> | _], texts(B, ".rows .pill")),
+    screenshot(B, "locks"),
+    click(B, ".card > footer .more"),
+    true = await(B, "texts('.rows a').length === 12"),
+    go(B, "sandboxes", "Sandboxes"),
+    screenshot(B, "locks-link"),
+    go(B, "locks?search=billing", "Locks"),
+    [_, Release] = await(B, "$('.command') && texts('.command code')"),
+    screenshot(B, "locks-one"),
+    ?assertMatch({0, _, _}, shell(Config, Release)),
+    true = await(B, "texts('.rows .pill').join() === 'Unlocked'"),
+    ?assertMatch({0, _, _}, shell(Config, lists:last(texts(B, ".command code")))),
+    true = await(B, "texts('.empty strong').join() === 'No locks'"),
+    ok = Ask({quorum_manager, release_lock}, [?MARKUP_LOCK, Epoch]),
+    _ = [ok = call(Config, stop_sandbox, [Id]) || Id <- [?MARKUP_LOCK | Written]].
 
 the_configuration_is_shown(Config) ->
     {ok, _} = quorate_ct:call(hd(?config(workers, Config)), quorate_config_sync, set,
@@ -533,7 +568,8 @@ tabs() ->
      {"operations", "Operations"}, {"config", "Config"}].
 
 views() ->
-    [{"sandbox?id=Shop.Cart%2Fuser-007", "Sandbox"}, {"violations", "Violations"} | tabs()].
+    [{"sandbox?id=Shop.Cart%2Fuser-007", "Sandbox"}, {"violations", "Violations"},
+     {"locks", "Locks"} | tabs()].
 
 www() -> filename:join(quorate_ct:top(), "c_src/node/dashboard/www").
 

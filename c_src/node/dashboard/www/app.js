@@ -16,6 +16,7 @@ import events from './events.js';
 import findings, {jobsLinkOf, merged} from './findings.js';
 import {duration, time} from './format.js';
 import jobs from './jobs.js';
+import locks from './locks.js';
 import serverModule from './module.js';
 import network from './network.js';
 import operations from './operations.js';
@@ -29,7 +30,8 @@ import workers from './workers.js';
 
 const isLocal = plug.mode === 'local';
 const VIEWS = isLocal ? [servers, serverModule, server, jobs, sandbox] : [overview, servers, serverModule, server, jobs,
-  findings, network, workers, sandboxes, sandbox, violations, events, capacity, operations, config, deployments];
+  findings, network, workers, sandboxes, sandbox, locks, violations, events, capacity, operations, config,
+  deployments];
 const TABS = VIEWS.filter((view) => !view.parent);
 const PROBE_MS = 330; // A member takes 2 s to detect a partition, and the page shows it within 3.
 const PLUG_MS = 2000; // Each request passes the application's login, and is a line in its log.

@@ -39,6 +39,7 @@ const CHECKS = {
     'quorate sandbox show ID', 'quorate sandbox retry ID'],
   sandboxes_unplaced: ['Sandboxes wait for a worker', 'sandboxes?status=unplaced', 'quorate workers'],
   sandboxes_failed: ['Sandboxes have failed', 'sandboxes?status=failed'],
+  locks_failed: ['Locks have lost their state', 'locks', 'quorate locks'],
   budget_exceeded: ['A sandbox exceeds its budget', 'violations', 'quorate violations'],
   server_calls_raising: ['Calls to MODULE keep raising', 'servers'],
   timers_failing: ['Timers of servers fail', 'servers?sort=timers_failing'],

@@ -80,6 +80,9 @@ function tiles({status, partitions, members}, {names, points}) {
     tile('sandboxes', 'Sandboxes', status.sandboxes, null,
       idle || (!status.quorum ? 'As last known' : status.sandboxes > 0 ? 'All have an owner' : 'None yet'),
       status.sandboxes_failed + waiting > 0 && 'warning'),
+    status.locks > 0 && tile('locks', 'Locks held', status.locks_held, status.locks,
+      status.locks_failed > 0 ? `${count(status.locks_failed)} failed` : 'None has failed',
+      status.locks_failed > 0 && 'warning'),
     tile('network', 'States', status.states, null,
       partial > 0 ? `${count(partial)} miss a replica` : 'Fully replicated', partial > 0 && 'warning'));
 }

@@ -57,7 +57,8 @@ export default {
   render({rows, counts, error, hasMore}, cluster, params) {
     const total = Object.values(counts).reduce((sum, n) => sum + n, 0);
     return [
-      heading('Sandboxes', 'Each sandbox has at most one live owner.', more(link('violations'), 'Violations')),
+      heading('Sandboxes', 'Each sandbox has at most one live owner.',
+        h('span.labels', more(link('locks'), 'Locks'), more(link('violations'), 'Violations'))),
       h('section.card',
         h('.tools', searchField('sandboxes', params, 'Search by id'),
           params.worker && h('a.button',

@@ -21,6 +21,7 @@
 #include "node/states/sets/sets.h"
 #include "node/states/shared/data.h"
 #include "registry/conflict_copies.h"
+#include "registry/records.h"
 #include "registry/tables.h"
 
 enum {
@@ -238,7 +239,7 @@ static bool add_more(struct node *node)
             return false;
         }
         sandbox =
-            tree_after(&registry->sandboxes_by_id, id_buf_bytes(&up->after));
+            records_after(registry, RECORDS_ALL, id_buf_bytes(&up->after));
         up->has_sandboxes = sandbox == NULL;
         if (sandbox != NULL) {
             id_buf_set(&up->after, sandbox->id);

@@ -20,6 +20,7 @@
 #include "node/states/replicator/quorum.h"
 #include "node/states/shared/data.h"
 #include "node/states/standby/standby.h"
+#include "registry/records.h"
 
 enum {
     COUNT_MAX = 1024,            /* records at a time */
@@ -271,7 +272,7 @@ static enum transfer_phase choose_ids(struct node *node)
     }
     for (uint32_t i = 0; i < INVENTORY_IDS_MAX; i++) {
         const struct sandbox *sandbox =
-            tree_after(&registry->sandboxes_by_id, after);
+            records_after(registry, RECORDS_ALL, after);
 
         if (sandbox == NULL) {
             break;
