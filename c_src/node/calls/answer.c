@@ -49,6 +49,12 @@ void answer_reply(struct node *node, struct link *link, const struct call *call,
                   const struct call_result *result)
 {
     node->counters.failed_calls += is_failure(result->value) ? 1 : 0;
+    answer_send(node, link, call, result);
+}
+
+void answer_send(struct node *node, struct link *link, const struct call *call,
+                 const struct call_result *result)
+{
     if (call->answers_to.size > 0 &&
         call_reply_batched(links_inbox(node), &link->inbox_peer, call, result,
                            peer_batch(link->peer), peer_out(link->peer))) {

@@ -154,6 +154,9 @@ bool absence_is_premature(const struct node *node,
 struct call_result answer_result(struct node *node);
 void answer_reply(struct node *node, struct link *link, const struct call *call,
                   const struct call_result *result);
+/* As answer_reply(), without counting a failure. */
+void answer_send(struct node *node, struct link *link, const struct call *call,
+                 const struct call_result *result);
 void answer_forwarded(struct node *node, const struct request *request);
 
 /* routes.c: takes back calls from a lost member; continues calls that wait for

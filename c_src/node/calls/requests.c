@@ -71,6 +71,13 @@ struct request *requests_next(const struct node *node, size_t *position)
     return map_next(&node->calls->requests, position);
 }
 
+/* Such a call is meant to wait, so it is neither slow, nor has it failed at its
+ * timeout. */
+static bool is_long_poll(const struct request *request)
+{
+    return request->api.type == API_AWAIT_UNLOCK;
+}
+
 void request_finish(struct node *node, struct request *request)
 {
     struct call_result result;
@@ -90,12 +97,15 @@ void request_finish(struct node *node, struct request *request)
     if (request->entry != NULL) {
         audited_finish(node, request);
     }
-    if (request->trace.parent.is_sampled || traces_may_be_error(node) ||
-        node->now_ms >=
-            request->trace.began_ms + node->settings->trace_slow_ms) {
+    if (!is_long_poll(request) &&
+        (request->trace.parent.is_sampled || traces_may_be_error(node) ||
+         node->now_ms >=
+             request->trace.began_ms + node->settings->trace_slow_ms)) {
         traces_finish(node, request);
     }
-    if (link != NULL && request->call != NULL) {
+    if (link != NULL && request->call != NULL && is_long_poll(request)) {
+        answer_send(node, link, request->call, &result);
+    } else if (link != NULL && request->call != NULL) {
         answer_reply(node, link, request->call, &result);
         histogram_count(&node->calls->durations,
                         loop_clock_us() - request->began_us);

@@ -108,6 +108,26 @@ static void commands_of_takeovers(void **state)
                     "0000000a5c000000057461626c65");
 }
 
+static void commands_of_locks(void **state)
+{
+    const struct command commands[] = {
+        {COMMAND_LOCK, .id = text("s"), .replica_count = 1, .replicas = {9},
+         .lock = {.ttl_ms = 1000,
+                  .holder = text("j"),
+                  .rf = 3,
+                  .is_acquisition = 1}},
+        {COMMAND_UNLOCK, .id = text("s"), .epoch = 2, .lock.is_lost = 1},
+    };
+    struct buf *out = &((struct fixture *)*state)->trace;
+
+    for (size_t i = 0; i < sizeof(commands) / sizeof(commands[0]); i++) {
+        command_encode(out, &commands[i]);
+    }
+    assert_hex(out, "0000001a5d0000000173000003e8000000016a0301"
+                    "010000000000000009"
+                    "0000000f5e0000000173000000000000000201");
+}
+
 /* Of a successor that serves while it adopts. */
 static void snapshot_extras_of_takeovers(void **state)
 {
@@ -318,6 +338,7 @@ int main(void)
         TEST(commands_of_version_5),
         TEST(commands_of_evictions),
         TEST(commands_of_takeovers),
+        TEST(commands_of_locks),
         TEST(snapshot_extras_of_takeovers),
         TEST(the_table_of_workers),
         TEST(the_journal_record_of_a_takeover),

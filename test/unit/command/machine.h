@@ -51,6 +51,8 @@ static const char *const event_names[] = {
     [EVENT_SOURCE_ADMITTED] = "admitted",
     [EVENT_SOURCE_REFUSED] = "refused",
     [EVENT_MERGE_PHASE] = "going",
+    [EVENT_LOCKED] = "locked",
+    [EVENT_UNLOCKED] = "unlocked",
 };
 
 /* "claimed s1 by a": the bytes that are named are read, so that a use after

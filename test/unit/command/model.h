@@ -692,6 +692,8 @@ static inline int model_apply(struct model *m, uint64_t index,
     case COMMAND_LEASE_RULE:
     case COMMAND_ADOPT_OPEN:
     case COMMAND_IMPORT_WORKERS:
+    case COMMAND_LOCK:
+    case COMMAND_UNLOCK:
     case COMMAND_ADOPT:
     case COMMAND_CONFIGURE: /* command_configure_test.c has its model */
     case COMMAND_TAKE_OVER:
