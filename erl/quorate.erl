@@ -42,6 +42,8 @@
 -export([register/3, unregister/2, whereis/1, whereis/2, lookup/1, lookup/2,
          names/0, names/1]).
 -export([execute_with_quorum/1, execute_with_quorum/2, token/1]).
+-export([acquire_lock/1, acquire_lock/2, renew_lock/2, renew_lock/3, release_lock/2, release_lock/3,
+         await_unlock/2, await_unlock/3, locks/0, locks/1, lock_info/1, save_state/2]).
 -export([has_quorum/0, token/0, detect_partition/0, partition_report/0,
          expected_nodes/0, set_expected_nodes/1, subscribe/2, unsubscribe/1]).
 -export([perform_health_check/0, node_health_check/0]).
@@ -63,6 +65,7 @@
 -export([child_spec/1, start_link/1]).
 
 -export_type([enforced_policy/0, target/0, work/0, execute_options/0, execute_failure/0]).
+-export_type([lock/0, lock_info/0]).
 -export_type([id/0, any_id/0, epoch/0, version/0, context/0, sandbox/0, status/0, read_options/0,
               resources/0, labels/0, placement/0, options/0, changes/0, spec/0, reason/0,
               result/1, name/0, sandbox_name/0, entry/0, conflict/0, heavy/0, history/0,
@@ -104,6 +107,10 @@
                      moving => true, pinned => true, long_request_ids => true}.
 %% `moving': the sandbox is about to move to another worker. `pinned': see {@link pin/1}.
 %% `long_request_ids', only in lists: a server that may exist only for ids with `keep_for'.
+-type lock() :: #{epoch := epoch(), ttl := pos_integer(), state => term()}.
+-type lock_info() :: #{id := id(), status := locked | unlocked | failed, epoch := epoch(),
+                       holder := term(), ttl := pos_integer(), was_acquired := boolean(),
+                       atom() => term()}.
 -type resources() :: #{cpu => non_neg_integer(), memory => non_neg_integer(),
                        custom => #{atom() => non_neg_integer()}}.
 %% Millicores, MiB, and up to four custom resources. A worker's capacity for a custom resource is
@@ -230,6 +237,7 @@
                 | {stale_version, version()} | {start_failed, term()}
                 | no_capacity | {no_capacity, map()} | busy | too_many_sandboxes | no_space
                 | store_unavailable | state_lost
+                | {locked, map()} | expired | too_many_locks | already_exists
                 | {badarg, term()} | forbidden
                 | not_a_voter | not_up | not_taken_over | not_isolated
                 | unknown_worker | worker_not_ready | moving | not_moved | pinned | sleeping
@@ -658,6 +666,16 @@ replicate_state(Id, Epoch, State) -> replicate_state(Id, Epoch, State, #{}).
 replicate_state(Id, Epoch, State, Options) ->
     traced(Options, fun(Map) -> quorate_current:write(id(Id), Epoch, State, Map) end).
 
+%% @doc Saves a state without naming an epoch: that of the calling sandbox, or of an id that nobody
+%% owns. It can never overwrite the state of another owner. A member offers it as
+%% `state_replicator:replicate_state/2'.
+%%
+%% Among the writers of an id without an owner, the last one wins, and a call that has timed out may
+%% take effect later. {@link stop_sandbox/1} deletes such a state. Errors: `{badarg, needs_epoch}'
+%% if the id is another sandbox, or was ever locked by {@link acquire_lock/2}.
+-spec save_state(any_id(), term()) -> result(map()).
+save_state(Id, State) -> quorate_current:save(id(Id), State).
+
 %% @doc Reads the last acknowledged state from a majority of the replicas. Errors: `not_found',
 %% `io', `corrupt'.
 -spec recover_state(any_id()) -> {ok, term(), version()} | {error, reason()}.
@@ -739,13 +757,13 @@ receive_timers() -> quorate_current:receive_timers().
 timers(Id) -> quorate_history_client:timers(id(Id), #{}).
 
 %% @doc Turns on the periodic checkpoints of a sandbox, or changes them, while it keeps running.
-%% `Checkpoint' replaces the option `checkpoint' as a whole.
+%% `Checkpoint' replaces the option `checkpoint' as a whole. The sandbox's own pid stands for `#{}'.
 %%
 %% ```
 %%   ok = quorate:schedule_checkpoints(cart, #{interval => 5000}).
 %% '''
--spec schedule_checkpoints(any_id(), opts(checkpoint())) -> ok | {error, reason()}.
-schedule_checkpoints(Id, Checkpoint) -> change_sandbox(Id, #{checkpoint => Checkpoint}).
+-spec schedule_checkpoints(any_id(), opts(checkpoint()) | pid()) -> ok | {error, reason()}.
+schedule_checkpoints(Id, Checkpoint) -> quorate_creation:schedule_checkpoints(id(Id), Checkpoint).
 
 %% @equiv checkpoint_now(Id, #{})
 -spec checkpoint_now(any_id()) -> ok | {error, reason()}.
@@ -888,11 +906,78 @@ execute_with_quorum(Work) -> execute_with_quorum(Work, #{}).
 %% Options: `node', where it runs (default: this node); `required', as in {@link token/1};
 %% `timeout'. Errors: `{exception, error | exit | throw, Reason}' if the function fails. After
 %% `timeout' the function may have run, or may still be running.
--spec execute_with_quorum(work(), execute_options()) ->
+%% A number in place of the options is `required', and `nil' or `undefined' stands for none.
+-spec execute_with_quorum(work(), execute_options() | pos_integer() | nil | undefined) ->
           {ok, term(), Token :: non_neg_integer()}
         | {error, reason() | execute_failure()}.
 execute_with_quorum(Work, Options) ->
     traced(Options, fun(Map) -> quorate_execute:execute(Work, Map) end).
+
+%% @equiv acquire_lock(Id, #{})
+-spec acquire_lock(any_id()) -> result(lock()).
+acquire_lock(Id) -> acquire_lock(Id, #{}).
+
+%% @doc Takes the lock of an id, and returns its epoch with the last saved `state', if there is one.
+%% It never waits for another holder. The holder saves with {@link replicate_state/4} and `seq'.
+%%
+%% The lock lasts `ttl' milliseconds from the moment this call was made, and {@link renew_lock/3}
+%% extends it. Nobody kills a holder whose time is over, so outside systems must check the epoch.
+%% See docs/guides/locks.md.
+%%
+%% `ttl' is 10,000 by default. `holder' is for display, and this node by default. Errors:
+%% `{locked, #{epoch, holder}}', `already_exists' (the id of a sandbox), `state_lost',
+%% `too_many_locks', `unsupported'. After `timeout', the lock may be held for nobody until its `ttl'
+%% ends.
+-spec acquire_lock(any_id(), opts(#{ttl => 1000..60000, holder => term(), rf => 1..7,
+                                    timeout => time_limit()})) -> result(lock()).
+acquire_lock(Id, Options) ->
+    with_options(Options, fun(Map) -> quorate_locks:acquire(id(Id), Map) end).
+
+%% @equiv renew_lock(Id, Epoch, #{})
+-spec renew_lock(any_id(), epoch()) -> ok | {error, reason()}.
+renew_lock(Id, Epoch) -> renew_lock(Id, Epoch, #{}).
+
+%% @doc Extends a lock to its `ttl' from the moment this call was made. After `{error, expired}' the
+%% holder must stop acting; after other errors it still has its earlier time.
+-spec renew_lock(any_id(), epoch(), opts(#{timeout => time_limit()})) -> ok | {error, reason()}.
+renew_lock(Id, Epoch, Options) ->
+    with_options(Options, fun(Map) -> quorate_locks:renew(id(Id), Epoch, Map) end).
+
+%% @equiv release_lock(Id, Epoch, #{})
+-spec release_lock(any_id(), epoch()) -> ok | {error, reason()}.
+release_lock(Id, Epoch) -> release_lock(Id, Epoch, #{}).
+
+%% @doc Ends the lock of this epoch, and keeps its state. Returns `ok' even if that lock has ended
+%% already.
+-spec release_lock(any_id(), epoch(), opts(#{timeout => time_limit()})) -> ok | {error, reason()}.
+release_lock(Id, Epoch, Options) ->
+    with_options(Options, fun(Map) -> quorate_locks:release(id(Id), Epoch, Map) end).
+
+%% @equiv await_unlock(Id, Epoch, #{})
+-spec await_unlock(any_id(), epoch()) -> ok | {error, reason()}.
+await_unlock(Id, Epoch) -> await_unlock(Id, Epoch, #{}).
+
+%% @doc Waits until the lock of this epoch has been released, or has expired. The default `timeout'
+%% is an hour.
+-spec await_unlock(any_id(), epoch(), opts(#{timeout => time_limit()})) -> ok | {error, reason()}.
+await_unlock(Id, Epoch, Options) ->
+    with_options(Options, fun(Map) -> quorate_locks:await_unlock(id(Id), Epoch, Map) end).
+
+%% @equiv locks(#{})
+-spec locks() -> [lock_info()] | {error, reason()}.
+locks() -> locks(#{}).
+
+%% @doc Lists the ids that have a lock, or a state without an owner, sorted by id. The options are
+%% those of {@link sandboxes/1}.
+-spec locks(opts(#{limit => pos_integer(), 'after' => any_id(),
+                   prefix => binary() | atom() | string(),
+                   consistency => local | linearizable, timeout => time_limit()})) ->
+          [lock_info()] | {error, reason()}.
+locks(Options) -> with_options(Options, fun quorate_locks:list/1).
+
+%% @doc Returns one row of {@link locks/1}, by a linearizable read. Errors: `not_found'.
+-spec lock_info(any_id()) -> result(lock_info()).
+lock_info(Id) -> quorate_locks:info(id(Id)).
 
 %% @doc Returns whether expected members and workers are unreachable: none (`no_partition'), fewer
 %% than half (`minor_partition'), or at least half (`major_partition').

@@ -9,7 +9,7 @@
  *   is answered (enum api_route), right, arguments, options
  *
  *   ONE   has one arity
- *   BOTH  has another one, with a map of options at the end
+ *   BOTH  has another one, with a map at the end, usually of options
  *   ALSO  is as BOTH: another name of a function above */
 #ifndef QUORATE_API_FUNCTION_TABLE_H
 #define QUORATE_API_FUNCTION_TABLE_H
@@ -305,8 +305,8 @@
     ONE(CONFIG_MERGE, 4, CONFIGS, "merge", 1, LEADER, MANAGE, A(CONFIG), 0)    \
     ONE(CONFIG_RESTORE, 4, CONFIGS, "restore", 1, LEADER, MANAGE, A(CONFIG),   \
         0)                                                                     \
-    ONE(TRACE_OPERATION, 1, TRACING, "trace_operation", 3, LOCAL, SANDBOX,     \
-        A(ID, TERM, META), 0)                                                  \
+    BOTH(TRACE_OPERATION, 1, TRACING, "trace_operation", 2, LOCAL, SANDBOX,    \
+         A(ID, TERM), 0, A(ID, TERM, META))                                    \
     ONE(LOCAL_TRACES, 1, TRACING, "get_local_traces", 1, LOCAL, READ, A(ID),   \
         0)                                                                     \
     BOTH(CORRELATE_TRACES, 1, TRACING, "correlate_traces", 1, STATE, READ,     \

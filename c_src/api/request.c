@@ -17,6 +17,8 @@
 #include "registry/locks.h"
 #include "registry/merges.h"
 
+static const uint8_t empty_map[] = {116, 0, 0, 0, 0};
+
 /* Reads a raw term of limited size. */
 static int take_term(struct bytes raw, size_t size_max, const char *what,
                      struct bytes *ret_raw, struct buf *reason)
@@ -103,13 +105,20 @@ static int take_reference(struct bytes raw, struct api_request *request,
                : arguments_fail(reason, "reference");
 }
 
-/* Reads {M, F, Args}. The node that runs the function checks the number of
- * arguments. */
+/* Reads {M, F, Args}, or a fun. The node that runs the function checks the
+ * number of arguments. */
 static int take_mfa(struct bytes raw, struct api_request *request,
                     struct buf *reason)
 {
     struct api_mfa *mfa = &request->mfa;
 
+    if (raw.size <= API_MFA_SIZE_MAX && term_has_type(raw, ETF_FUN)) {
+        *mfa = (struct api_mfa){.module = bytes_of_string("erlang"),
+                                .function = bytes_of_string("apply"),
+                                .args = raw,
+                                .is_fun = true};
+        return 0;
+    }
     if (raw.size > API_MFA_SIZE_MAX ||
         TERM_MATCH_TUPLE(raw, AS_ATOM(&mfa->module), AS_ATOM(&mfa->function),
                          AS_REST(&mfa->args)) != 0 ||
@@ -119,8 +128,27 @@ static int take_mfa(struct bytes raw, struct api_request *request,
     return 0;
 }
 
+/* execute_with_quorum also takes the number of required members, or `nil`, in
+ * place of its options. */
+static int take_options(struct bytes raw, struct api_request *request,
+                        struct buf *reason)
+{
+    if (request->type != API_EXECUTE) {
+        return arguments_options(raw, request, reason);
+    }
+    if (term_has_type(raw, ETF_INTEGER)) {
+        return TERM_MATCH(
+                   raw, AS_U32_IN(&request->required, 1, API_REQUIRED_MAX)) == 0
+                   ? 0
+                   : arguments_fail(reason, "required");
+    }
+    return term_is(raw, "nil") || term_is(raw, "undefined")
+               ? 0
+               : arguments_options(raw, request, reason);
+}
+
 /* Reads `manual`, or #{interval => Ms, callback => {M, F}}. A worker that can't
- * read it would fail each later start of the sandbox. */
+ * read it would fail each later start of the sandbox. A pid stands for #{}. */
 static int take_checkpoint(struct bytes raw, struct api_request *request,
                            struct buf *reason)
 {
@@ -133,6 +161,12 @@ static int take_checkpoint(struct bytes raw, struct api_request *request,
     };
     int rv = TERM_MATCH(raw, IS_ATOM_OR("manual", AS_CLOSED_MAP(keys, &name)));
 
+    if (term_has_type(raw, ETF_PID)) {
+        arguments_need_version(request, API_CHECKPOINT_PID_SINCE);
+        request->meta = bytes_of(empty_map, sizeof(empty_map));
+        return take_term(raw, REGISTRY_PID_SIZE_MAX, "pid", &request->pid,
+                         reason);
+    }
     request->meta = raw;
     return rv == 0 && term_count(raw) <= 2
                ? 0
@@ -168,6 +202,16 @@ static int take_about(struct bytes raw, struct api_request *request,
 static int take_policy(struct bytes raw, struct api_request *request,
                        struct buf *reason)
 {
+    if (term_has_type(raw, ETF_PID)) {
+        TERM_PUT_TUPLE(
+            reason, OF_ATOM("isolation"),
+            OF_TUPLE(
+                OF_ATOM("policy"),
+                OF_STRING("a running process can't be confined; give a "
+                          "policy such as #{} in place of the pid, and the "
+                          "sandbox restarts under it")));
+        return ERR_BADARG;
+    }
     request->meta = raw;
     return arguments_policy(raw, request, reason);
 }
@@ -196,7 +240,7 @@ static const struct argument {
     [API_ARG_LABELS] = TERM("labels", meta, REGISTRY_LABELS_SIZE_MAX),
     [API_ARG_POLICY] = {.take = take_policy},
     [API_ARG_RESOURCES] = {.take = arguments_needs},
-    [API_ARG_OPTIONS] = {.take = arguments_options},
+    [API_ARG_OPTIONS] = {.take = take_options},
     [API_ARG_NODE] = {.take = arguments_node},
     [API_ARG_NODES] = {.take = arguments_nodes},
     [API_ARG_WORKER] = {.take = take_worker},
@@ -265,8 +309,6 @@ static struct bytes keep_element(const struct etf_list *list, size_t index,
 static void set_defaults(struct api_request *request,
                          const struct api_function *function)
 {
-    static const uint8_t empty_map[] = {116, 0, 0, 0, 0};
-
     *request = (struct api_request){
         .function = function,
         .type = function->type,
@@ -287,6 +329,8 @@ static void set_defaults(struct api_request *request,
         request->timeout_ms = API_MEMBERS_TIMEOUT_MS_DEFAULT;
     } else if (function->type == API_AWAIT_UNLOCK) {
         request->timeout_ms = API_TIMEOUT_MS_MAX;
+    } else if (function->type == API_TRACE_OPERATION) {
+        request->meta = request->options;
     }
 }
 

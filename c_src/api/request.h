@@ -25,11 +25,12 @@ enum {
     API_RF_DEFAULT = 3,
     API_PRIORITY_DEFAULT = 5,
     API_PRIORITY_MAX = 9,
-    API_PLACEMENT_SINCE = 3, /* the option, a cluster version */
-    API_CLOSE_TO_SINCE = 4,  /* its key `close_to` */
-    API_CHAIN_SINCE = 4,     /* history, timers and patches */
-    API_PERIODIC_SINCE = 5,  /* periodic timers */
-    API_LIMIT_MAX = 10000,   /* rows in an answer; also the default */
+    API_PLACEMENT_SINCE = 3,      /* the option, a cluster version */
+    API_CLOSE_TO_SINCE = 4,       /* its key `close_to` */
+    API_CHAIN_SINCE = 4,          /* history, timers and patches */
+    API_PERIODIC_SINCE = 5,       /* periodic timers */
+    API_CHECKPOINT_PID_SINCE = 8, /* schedule_checkpoints(Id, Pid) */
+    API_LIMIT_MAX = 10000,        /* rows in an answer; also the default */
     API_META_SIZE_MAX = 16 * 1024,
     API_STATE_SIZE_MAX = 64 * 1024 * 1024,
     API_NODES_MAX = 256,          /* names in one list */
@@ -184,7 +185,8 @@ struct api_request {
     struct api_mfa {
         struct bytes module;   /* atom names, UTF-8 */
         struct bytes function; /* idem */
-        struct bytes args;     /* a raw proper list */
+        struct bytes args;     /* a raw proper list, or ... */
+        bool is_fun;           /* ... the fun for erlang:apply(Fun, []) */
     } mfa;                     /* EXECUTE */
 
     /* Converted strings: `id`, `node` or `prefix`; `after`, `address`,

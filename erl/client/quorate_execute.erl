@@ -19,8 +19,12 @@
 -define(TIMEOUT_MS, 5000).
 
 %% @doc Runs the work in a process of its own, after a member has proved the majority.
--spec execute(work(), options()) ->
+-spec execute(work(), options() | pos_integer() | nil | undefined) ->
           {ok, term(), non_neg_integer()} | {error, quorate:reason() | failure()}.
+execute(Work, None) when None =:= nil; None =:= undefined ->
+    execute(Work, #{});
+execute(Work, Required) when is_integer(Required) ->
+    execute(Work, #{required => Required});
 execute({Module, Function, Args}, #{} = Options)
   when is_atom(Module), is_atom(Function), length(Args) >= 0 ->
     proven(Module, Function, Args, Options);

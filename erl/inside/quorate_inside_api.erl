@@ -6,7 +6,7 @@
 
 -export([sandbox_id/0, epoch/0, check_epoch/2, sleep/1]).
 -export([replicate_state/1, replicate_state/2, replicate_state/3, replicate_state/4,
-         recover_state/1, recover_state/2]).
+         save_state/2, recover_state/1, recover_state/2]).
 -export([set_timer/3, cancel_timer/1, receive_timers/0, call_function/2, call_function/3]).
 -export(['$handle_undefined_function'/2]).
 
@@ -50,6 +50,9 @@ replicate_state(Id, Epoch, State) -> replicate_state(Id, Epoch, State, #{}).
 -spec replicate_state(quorate:any_id(), quorate:epoch(), term(), term()) -> quorate:result(map()).
 replicate_state(Id, Epoch, State, Options) ->
     as_owner(replicate_state, Id, Epoch, fun() -> replicate_state(State, Options) end).
+
+-spec save_state(quorate:any_id(), term()) -> quorate:result(map()).
+save_state(Id, State) -> replicate_state(Id, epoch(), State).
 
 -spec recover_state(quorate:any_id()) -> {ok, term(), quorate:version()} | {error, term()}.
 recover_state(Id) ->

@@ -5,6 +5,7 @@
 -module(quorate_creation).
 
 -export([create/3, create/4, ensure/3, ensure_server/3, change/2, change_tree_options/2]).
+-export([schedule_checkpoints/2]).
 
 -define(PAUSE_MIN_MS, 2).
 -define(PAUSE_MAX_MS, 200).
@@ -57,6 +58,21 @@ change(Id, Changes) ->
         {ok, {error, Reason}} -> {error, {badarg, Reason}};
         {Error, _} -> Error
     end.
+
+%% @doc See {@link quorate:schedule_checkpoints/2}.
+-spec schedule_checkpoints(quorate:any_id(), term()) -> ok | {error, quorate:reason()}.
+schedule_checkpoints(Id, Pid) when is_pid(Pid) ->
+    case quorate_client:sandbox(Id, #{}) of
+        {ok, #{pid := Pid}} ->
+            change(Id, #{checkpoint => #{}});
+        {ok, _} ->
+            {error, {badarg, {checkpoint, <<"this is not the sandbox's own process; call "
+                                            "schedule_checkpoints(Id, #{interval => Ms})">>}}};
+        {error, Reason} ->
+            {error, Reason}
+    end;
+schedule_checkpoints(Id, Checkpoint) ->
+    change(Id, quorate_input:options(#{checkpoint => Checkpoint})).
 
 %% @doc Replaces the options of a tree, whether it runs or not. After a concurrent change `Update'
 %% runs again. An unchanged result writes nothing.

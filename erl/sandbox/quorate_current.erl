@@ -3,7 +3,7 @@
 %% @doc The sandbox that the calling process belongs to, found by its group leader.
 -module(quorate_current).
 
--export([id/0, epoch/0, write/2, write/4, change_timers/1, receive_timers/0]).
+-export([id/0, epoch/0, write/2, write/4, save/2, change_timers/1, receive_timers/0]).
 
 %% @doc See {@link quorate:sandbox_id/0}.
 -spec id() -> quorate:id().
@@ -24,6 +24,15 @@ write(Id, Epoch, State, Options) ->
     case quorate_node_table:is_tree(Id) of
         true -> {error, {badarg, {tree, replicate_state}}};
         false -> quorate_writer:write(Id, Epoch, State, Options)
+    end.
+
+%% @doc See {@link quorate:save_state/2}. The epoch is that of the calling process, never one that
+%% was looked up: a former owner would write under its successor's.
+-spec save(quorate:any_id(), term()) -> quorate:result(map()).
+save(Given, State) ->
+    case {quorate_node_table:id(Given), quorate_node_table:context(group_leader())} of
+        {{ok, Id}, {ok, Id, Epoch}} -> write(Id, Epoch, State, #{});
+        _ -> quorate_locks:write_unowned(Given, State)
     end.
 
 %% @doc See {@link quorate:set_timer/3}.

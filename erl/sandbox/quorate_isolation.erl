@@ -12,6 +12,10 @@
 
 %% @doc See {@link quorate:enforce_sandbox_isolation/2}.
 -spec enforce(quorate:any_id(), term()) -> ok | {error, quorate:reason()}.
+enforce(_, Pid) when is_pid(Pid) ->
+    {error, {badarg, {isolation, {policy, <<"a running process can't be confined; give a policy "
+                                            "such as #{} in place of the pid, and the sandbox "
+                                            "restarts under it">>}}}};
 enforce(Id, Given) ->
     case quorate_policy:parse(Given) of
         {ok, Policy} ->

@@ -63,13 +63,14 @@ static void fail_node(struct node *node, struct request *request,
 
 /* Starts the function, and adds `execution` to the table. On error nothing was
  * sent. */
-static int spawn(struct node *node, struct execution *execution)
+static int spawn(struct node *node, struct execution *execution,
+                 struct bytes args)
 {
     const struct api_mfa *mfa = &execution->request->api.mfa;
     struct link *link = execution->link;
     const struct call *caller = execution->request->call;
     struct outbox_call call = {
-        .module = mfa->module, .function = mfa->function, .args = mfa->args};
+        .module = mfa->module, .function = mfa->function, .args = args};
     struct buf reference;
     int rv;
 
@@ -99,6 +100,23 @@ static int spawn(struct node *node, struct execution *execution)
     return rv;
 }
 
+static int spawn_fun(struct node *node, struct execution *execution,
+                     struct bytes fun)
+{
+    struct buf args;
+    int rv;
+
+    buf_init(&args, (size_t)2 * API_MFA_SIZE_MAX);
+    etf_put_list(&args, 2);
+    etf_put_raw(&args, fun);
+    etf_put_nil(&args); /* the fun's arguments */
+    etf_put_nil(&args);
+    rv = buf_error(&args);
+    rv = rv == 0 ? spawn(node, execution, buf_bytes(&args)) : rv;
+    buf_close(&args);
+    return rv;
+}
+
 static void begin(struct node *node, struct request *request, struct link *link)
 {
     struct execution *execution = mem_alloc(sizeof(*execution));
@@ -109,7 +127,9 @@ static void begin(struct node *node, struct request *request, struct link *link)
         execution->link = link;
         execution->token =
             command_epoch(&node->machine, node->machine.applied_index);
-        rv = spawn(node, execution);
+        rv = request->api.mfa.is_fun
+                 ? spawn_fun(node, execution, request->api.mfa.args)
+                 : spawn(node, execution, request->api.mfa.args);
     }
     if (rv == 0) {
         request->execution = execution;

@@ -239,6 +239,36 @@ static void change_option(struct node *node, struct request *request,
     buf_close(&options);
 }
 
+/* Nodes encode the same pid in different ways. */
+static bool is_same_pid(struct bytes left, struct bytes right)
+{
+    struct etf_reader readers[] = {etf_reader_of(left), etf_reader_of(right)};
+    struct etf_pid a;
+    struct etf_pid b;
+
+    return etf_read_pid(&readers[0], &a) == 0 &&
+           etf_read_pid(&readers[1], &b) == 0 && bytes_equal(a.node, b.node) &&
+           a.id == b.id && a.serial == b.serial && a.creation == b.creation;
+}
+
+/* A checkpoint has the state of the whole sandbox, so no other process can be
+ * named. */
+static void schedule_checkpoints(struct node *node, struct request *request)
+{
+    const struct sandbox *sandbox =
+        registry_sandbox(&node->machine.registry, request->api.id);
+
+    if (request->api.pid.size == 0 || sandbox == NULL ||
+        is_same_pid(request->api.pid, sandbox->pid)) {
+        change_option(node, request, "checkpoint");
+        return;
+    }
+    results_put_advice(result_begin(node), "checkpoint",
+                       "this is not the sandbox's own process; call "
+                       "schedule_checkpoints(Id, #{interval => Ms})");
+    request_finish(node, request);
+}
+
 static void change(struct node *node, struct request *request)
 {
     struct buf spec;
@@ -252,7 +282,7 @@ static void change(struct node *node, struct request *request)
     if (buf_error(&spec) != 0) {
         request_fail(node, request, buf_error(&spec));
     } else if (request->api.type == API_SCHEDULE_CHECKPOINTS) {
-        change_option(node, request, "checkpoint");
+        schedule_checkpoints(node, request);
     } else {
         propose_change(node, request, buf_bytes(&spec));
     }

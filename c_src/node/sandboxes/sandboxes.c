@@ -202,6 +202,25 @@ static int propose_claim(struct node *node, struct request *request,
     return rv;
 }
 
+/* Only a tree is started by its module. The caller's member has wrapped the
+ * specification of a tree, so no worker could start this one. */
+static bool refuses_module(struct node *node, struct request *request)
+{
+    struct bytes spec = request->api.spec;
+
+    if (term_has_type(spec, ETF_TUPLE) && term_count(spec) == 2) {
+        spec = term_at(spec, 0);
+    }
+    if (!term_has_type(spec, ETF_ATOM)) {
+        return false;
+    }
+    results_put_advice(result_begin(node), "spec",
+                       "a module or {Module, Arg} needs the option "
+                       "tree => true; or give {Module, Function, Args}");
+    request_finish(node, request);
+    return true;
+}
+
 static void claim_again(struct node *node, struct request *request)
 {
     struct placement_request wanted = {.cpu = request->api.resources.cpu,
@@ -220,7 +239,8 @@ static void claim_again(struct node *node, struct request *request)
         request_drop(node, request);
         return;
     }
-    if (postgres_holds_creation(node, request)) {
+    if (refuses_module(node, request) ||
+        postgres_holds_creation(node, request)) {
         return;
     }
     if (request->attempts < CLAIM_ATTEMPTS_MAX) {

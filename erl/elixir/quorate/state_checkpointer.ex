@@ -28,16 +28,22 @@ defmodule Quorate.StateCheckpointer do
     * `:callback` - `{module, function}`, which gets the sandbox's pid and returns the state to
       save. By default the state of the process, or of all children of a supervisor.
 
-  `:manual` turns them off for a sandbox that saves every change itself.
+  `:manual` turns them off for a sandbox that saves every change itself. The sandbox's own pid
+  stands for the default options.
 
   Reading and writing a checkpoint each time out after 5 s, and each timeout doubles the limit, up
   to 80 s. If a checkpoint fails, the previous state remains and `quorate health` reports the
   failure.
   """
-  @spec schedule_checkpoints(Quorate.id(), Quorate.options() | :manual) ::
+  @spec schedule_checkpoints(Quorate.id(), Quorate.options() | :manual | pid()) ::
           :ok | {:error, Quorate.reason()}
-  def schedule_checkpoints(id, options \\ %{}),
-    do: Quorate.change_sandbox(id, checkpoint: options)
+  def schedule_checkpoints(id, options \\ %{})
+
+  def schedule_checkpoints(id, pid) when is_pid(pid) do
+    with :ok <- Options.check_id(id), do: :quorate.schedule_checkpoints(id, pid)
+  end
+
+  def schedule_checkpoints(id, options), do: Quorate.change_sandbox(id, checkpoint: options)
 
   @doc """
   Takes a checkpoint now. `:ok` means that a majority of the replicas has a state with all calls

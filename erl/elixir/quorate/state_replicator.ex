@@ -21,6 +21,28 @@ defmodule Quorate.StateReplicator do
   alias Quorate.Options
 
   @doc """
+  Saves a state without naming an epoch: that of the calling sandbox, or of an id that nobody owns.
+  It can never overwrite the state of another owner.
+
+  Among the writers of an id without an owner, the last one wins, and a call that has timed out may
+  take effect later. `Quorate.stop_sandbox/1` deletes such a state. Errors:
+  `{:badarg, :needs_epoch}` if the id is another sandbox, or was ever
+  [locked](`Quorate.QuorumManager.acquire_lock/2`); `{:badarg, {:tree, :replicate_state}}` in a
+  tree; `:unsupported` in local mode, unless the id is the caller's.
+
+      iex> {:ok, _} = Quorate.StateReplicator.replicate_state("theme", %{color: :blue})
+      iex> {:ok, state, _version} = Quorate.StateReplicator.recover_state("theme")
+      iex> state
+      %{color: :blue}
+      iex> Quorate.stop_sandbox("theme")
+      :ok
+  """
+  @spec replicate_state(Quorate.id(), term()) :: {:ok, map()} | {:error, Quorate.reason()}
+  def replicate_state(id, state) do
+    with :ok <- Options.check_id(id), do: :quorate.save_state(id, state)
+  end
+
+  @doc """
   Saves the state of a sandbox. `{:ok, _}` means that a majority of its replicas has the state on
   disk.
 

@@ -1,0 +1,57 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Calls the members about locks, and about states without an owner. The members keep all
+%% rules, so that a node without this library gets the same promise.
+-module(quorate_locks).
+
+-export([acquire/2, renew/3, release/3, await_unlock/3, list/1, info/1, write_unowned/2]).
+
+-define(AWAIT_MS, 3600000).
+
+%% @doc See {@link quorate:acquire_lock/2}. A second attempt would find the first one's lock.
+-spec acquire(quorate:any_id(), map()) -> term().
+acquire(Id, Options) ->
+    Args = [Id, maps:merge(#{holder => node()}, Options)],
+    supported(quorate_client:once(quorum_manager, acquire_lock, Args,
+                                  quorate_client:timeout(Options))).
+
+%% @doc See {@link quorate:renew_lock/3}.
+-spec renew(quorate:any_id(), quorate:epoch(), map()) -> term().
+renew(Id, Epoch, Options) ->
+    read(renew_lock, [Id, Epoch], Options).
+
+%% @doc See {@link quorate:release_lock/3}.
+-spec release(quorate:any_id(), quorate:epoch(), map()) -> term().
+release(Id, Epoch, Options) ->
+    supported(quorate_client:write(quorum_manager, release_lock, [Id, Epoch, Options],
+                                   quorate_client:timeout(Options))).
+
+%% @doc See {@link quorate:await_unlock/3}.
+-spec await_unlock(quorate:any_id(), quorate:epoch(), map()) -> term().
+await_unlock(Id, Epoch, Options) ->
+    read(await_unlock, [Id, Epoch], maps:merge(#{timeout => ?AWAIT_MS}, Options)).
+
+%% @doc See {@link quorate:locks/1}.
+-spec list(map()) -> term().
+list(Options) ->
+    read(locks, [], Options).
+
+%% @doc See {@link quorate:lock_info/1}.
+-spec info(quorate:any_id()) -> term().
+info(Id) ->
+    read(lock_info, [Id], #{}).
+
+%% @doc See {@link quorate:save_state/2}. A second attempt could overwrite a later write.
+-spec write_unowned(quorate:any_id(), term()) -> term().
+write_unowned(Id, State) ->
+    supported(quorate_client:once(state_replicator, replicate_state, [Id, State],
+                                  quorate_client:timeout(#{}))).
+
+%% Internals
+
+read(Function, Args, Options) ->
+    supported(quorate_client:read(quorum_manager, Function, Args ++ [Options], Options)).
+
+%% Members of 0.11.0 and earlier don't have these functions.
+supported({error, {undef, _}}) -> {error, unsupported};
+supported(Answer) -> Answer.
