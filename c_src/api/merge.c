@@ -7,6 +7,7 @@
 #include "base/err.h"
 #include "etf/build.h"
 #include "etf/match.h"
+#include "registry/locks.h"
 #include "registry/merges.h"
 #include "registry/options.h"
 #include "registry/outbox.h"
@@ -72,9 +73,9 @@ static const char *chain_tag(struct bytes options)
     return options_need_version_5(options) ? "periodic" : "chained";
 }
 
-/* That of a chained sandbox is {Tag, Priority}, with the tag of chain_tag(). So
- * members of earlier releases, which can't read its state, refuse the record.
- */
+/* That of a chained sandbox is {Tag, Priority}, with the tag of chain_tag(),
+ * and that of a lock {lock, Priority}. So members of earlier releases, which
+ * can't use its state, refuse the record. */
 static int read_priority(struct bytes raw, void *arg)
 {
     struct api_request *request = arg;
@@ -90,6 +91,9 @@ static int read_priority(struct bytes raw, void *arg)
             request->since = OUTBOX_JOB_STATES_SINCE;
         }
         raw = term_untag(raw, chain_tag(request->options));
+    } else if (options_are_of_lock(request->options)) {
+        request->since = LOCKS_SINCE;
+        raw = term_untag(raw, "lock");
     }
     return TERM_MATCH(raw, AS_U8_IN(&request->priority, 0, API_PRIORITY_MAX));
 }
@@ -171,20 +175,46 @@ void merge_put_cluster(struct buf *buf, uint64_t cluster)
     etf_put_binary(buf, bytes_of_string(text));
 }
 
-void merge_put_record(struct buf *buf, const struct sandbox *sandbox)
+/* The `holder` tells the target whether the lock is held. */
+static void put_lock_options(struct buf *buf, const struct sandbox *sandbox)
+{
+    struct lock_option option = lock_option_of(sandbox->options);
+    struct buf options;
+    int rv;
+
+    option.holder = lock_stand_in(lock_is_held(sandbox));
+    buf_init(&options, REGISTRY_OPTIONS_SIZE_MAX);
+    rv = lock_put_options(sandbox->options, &option, 0, &options);
+    if (rv == 0) {
+        etf_put_raw(buf, buf_bytes(&options));
+    } else if (buf_error(buf) == 0) {
+        buf->error = rv;
+    }
+    buf_close(&options);
+}
+
+void merge_put_record(struct buf *buf, const struct sandbox *sandbox,
+                      bool has_state)
 {
     struct term_map map;
 
     etf_put_tuple(buf, 6);
     etf_put_binary(buf, sandbox->id);
     etf_put_raw(buf, sandbox->spec);
-    etf_put_raw(buf, sandbox->options);
+    if (sandbox->is_lock) {
+        put_lock_options(buf, sandbox);
+    } else {
+        etf_put_raw(buf, sandbox->options);
+    }
     map = term_map_begin(buf);
     pair_u64(&map, "cpu", sandbox->need.cpu);
     pair_u64(&map, "memory", sandbox->need.memory);
     if (sandbox->is_chained) {
         term_tagged(buf, chain_tag(sandbox->options));
+    } else if (sandbox->is_lock) {
+        term_tagged(buf, "lock");
     }
     etf_put_u64(buf, sandbox->priority);
-    etf_put_bool(buf, sandbox->has_run);
+    /* A lock's state may be `undefined`, which otherwise stands for none. */
+    etf_put_bool(buf, sandbox->is_lock ? has_state : sandbox->has_run);
 }

@@ -32,6 +32,7 @@ int merge_take_seen(struct bytes raw, struct api_request *request,
 void merge_pack_merged(struct bytes raw, struct buf *ret_packed);
 
 void merge_put_cluster(struct buf *buf, uint64_t cluster);
-void merge_put_record(struct buf *buf, const struct sandbox *sandbox);
+void merge_put_record(struct buf *buf, const struct sandbox *sandbox,
+                      bool has_state);
 
 #endif

@@ -184,7 +184,11 @@ void results_put_sandbox(struct buf *buf, const struct sandbox *sandbox)
 
 void results_put_ok_sandbox(struct buf *buf, const struct sandbox *sandbox)
 {
-    results_put_sandbox(term_tagged(buf, "ok"), sandbox);
+    if (sandbox->is_lock) {
+        results_put_listed_lock(term_tagged(buf, "ok"), sandbox); /* restored */
+    } else {
+        results_put_sandbox(term_tagged(buf, "ok"), sandbox);
+    }
 }
 
 void results_put_local_sandbox(struct buf *buf, const struct sandbox *sandbox,

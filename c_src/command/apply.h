@@ -10,6 +10,7 @@
 
 #include "base/attr.h"
 #include "command/command.h"
+#include "registry/locks.h"
 
 #include <stdbool.h>
 
@@ -145,15 +146,43 @@ void apply_fall_asleep(struct apply *apply, struct sandbox *sandbox);
 /* command_locks.c */
 /* Returns whether the command is one for sandboxes, and names a lock. */
 bool apply_misuses_lock(const struct apply *apply);
+/* Returns false for the options of a lock before version 8. */
+bool apply_knows_options(const struct apply *apply, struct bytes options);
 /* Locks a record that is SLEEPING or FAILED under the entry's epoch, which no
  * holder has. That outwaits a holder in another cluster. ERR_NOMEM. */
 int apply_lock_for_nobody(struct apply *apply,
                           struct sandbox *sandbox) MUST_USE;
-/* Fails a LOCKED record with `state_lost`. ERR_NOMEM. */
+/* The same with this option. */
+int apply_take_lock(struct apply *apply, struct sandbox *sandbox,
+                    const struct lock_option *option) MUST_USE;
+/* Lets a LOCKED record sleep. */
+void apply_end_lock(struct apply *apply, struct sandbox *sandbox);
+/* The same, but not before its restore is complete. ERR_NOMEM. */
+int apply_release_lock(struct apply *apply, struct sandbox *sandbox) MUST_USE;
+/* Fails a LOCKED or SLEEPING record with `state_lost`. ERR_NOMEM. */
 int apply_lose_lock_state(struct apply *apply,
                           struct sandbox *sandbox) MUST_USE;
 /* RETRY: accepts that loss. */
 void apply_retry_lock(struct apply *apply, struct sandbox *sandbox);
+
+/* command_lock_restores.c. After an error, half of the command is done. */
+/* Takes a lock of a merge's source: one whose record was just added, and one
+ * whose id is a lock here too. `copy` has its state, if it has one. */
+int apply_settle_new_lock(struct apply *apply, struct sandbox *sandbox,
+                          struct copy *copy) MUST_USE;
+int apply_settle_same_lock(struct apply *apply, struct sandbox *sandbox,
+                           const struct merge_sandbox *received,
+                           struct copy *copy) MUST_USE;
+/* Locks all held locks for nobody. A merge or a final backup that is given up
+ * has sealed their states, so their holders can't write any more. */
+int apply_fence_holders(struct apply *apply) MUST_USE;
+/* The parts of RESTORE, RESTORED and RECOVER that are about a lock. */
+int apply_restore_lock(struct apply *apply, struct sandbox *sandbox,
+                       struct copy *copy) MUST_USE;
+void apply_restored_lock(struct apply *apply, struct sandbox *sandbox,
+                         bool ends_lock);
+int apply_recover_lock(struct apply *apply, struct sandbox *sandbox,
+                       bool is_lost) MUST_USE;
 
 /* command_troubles.c */
 /* The sandbox was given to its worker, or has started there. */

@@ -6,9 +6,17 @@
 #include "base/fields.h"
 #include "etf/keys.h"
 #include "etf/reader.h"
+#include "registry/options.h"
 #include "registry/troubles.h"
 
-enum { HAS_RUN = 1, IS_PINNED = 2, KEY_HEAD_SIZE = 1 + 8 + 4 };
+enum {
+    HAS_RUN = 1,
+    IS_PINNED = 2,
+    /* It repeats the options. Releases without locks refuse this flag, and
+     * would otherwise take the record for a sandbox. */
+    IS_LOCK = 4,
+    KEY_HEAD_SIZE = 1 + 8 + 4,
+};
 
 static const struct field key_fields[] = {
     FIELD_U8_IN(backup_record, kind, BACKUP_SANDBOX, BACKUP_COPY),
@@ -98,6 +106,14 @@ struct backup_record backup_record_of_copy(const struct copy *copy)
                  .lasts = copy->kind != COPY_OF_DUPLICATE}};
 }
 
+static uint8_t flags_of(const struct backup_record *record)
+{
+    return (
+        uint8_t)((record->sandbox.has_run ? HAS_RUN : 0) |
+                 (record->sandbox.is_pinned ? IS_PINNED : 0) |
+                 (options_are_of_lock(record->sandbox.options) ? IS_LOCK : 0));
+}
+
 void backup_record_encode(struct buf *out, const struct backup_record *record)
 {
     fields_put(out, key_fields, record);
@@ -106,8 +122,7 @@ void backup_record_encode(struct buf *out, const struct backup_record *record)
         return;
     }
     buf_put_u8(out, (uint8_t)record->sandbox.status);
-    buf_put_u8(out, (uint8_t)((record->sandbox.has_run ? HAS_RUN : 0) |
-                              (record->sandbox.is_pinned ? IS_PINNED : 0)));
+    buf_put_u8(out, flags_of(record));
     fields_put(out, sandbox_fields, record);
 }
 
@@ -119,9 +134,10 @@ static void take_sandbox(struct fields *fields, struct backup_record *record)
     record->sandbox.status = (enum backup_status)status;
     record->sandbox.has_run = (flags & HAS_RUN) != 0;
     record->sandbox.is_pinned = (flags & IS_PINNED) != 0;
-    fields_require(fields, status <= BACKUP_IMPORTING &&
-                               flags <= (HAS_RUN | IS_PINNED));
     fields_take(fields, sandbox_fields, record);
+    fields_require(fields, status <= BACKUP_IMPORTING &&
+                               (flags <= (HAS_RUN | IS_PINNED) ||
+                                flags == flags_of(record)));
 }
 
 int backup_record_decode(struct bytes bytes, struct backup_record *ret_record)

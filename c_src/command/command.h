@@ -269,9 +269,11 @@ struct command_machine {
     uint64_t raised_epoch;
     /* Of BEGIN, so it tells the cluster's age; 0: begun before version 4. */
     uint64_t first_epoch;
-    uint64_t epoch_base;   /* the sum that recoveries have added */
-    uint64_t held_epoch;   /* of a recovery after which no lease may be granted
-                              yet; 0: leases may be granted */
+    uint64_t epoch_base; /* the sum that recoveries have added */
+    uint64_t held_epoch; /* of a recovery after which no lease may be granted
+                            yet; 0: leases may be granted */
+    /* Of a recovery after which no lock may be granted yet; 0: none. */
+    uint64_t locks_paused_epoch;
     uint64_t burnt_index;  /* an epoch: an entry has granted it and ended it, so
                               no other grant may use it */
     uint64_t paused_until; /* Unix time, seconds: no sandbox moves for an even
@@ -342,7 +344,8 @@ bool command_is_epoch_over(const struct command_machine *machine,
 /* Checks whether a LOCK of this id would succeed. ERR_IN_USE: it is locked;
  * ERR_EXISTS: a worker's sandbox has the id; ERR_FORBIDDEN: it has had an
  * owner, so a write needs an epoch; ERR_BADARG: it has an enforced isolation
- * policy; ERR_STATE_LOST, ERR_LIMIT, ERR_BUSY. */
+ * policy; ERR_CLOSED: locks are paused after a recovery; ERR_STATE_LOST,
+ * ERR_LIMIT, ERR_BUSY. */
 int command_check_lock(const struct command_machine *machine, struct bytes id,
                        bool is_acquisition) MUST_USE;
 

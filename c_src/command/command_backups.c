@@ -159,8 +159,11 @@ int apply_backup_resume(struct apply *apply)
         backups->phase == BACKUPS_RESTORING) {
         return ERR_STALE_EPOCH;
     }
+    if (backups->phase == BACKUPS_RUNNING) {
+        return 0; /* repeated */
+    }
     backups->phase = BACKUPS_RUNNING;
-    return 0;
+    return apply_fence_holders(apply);
 }
 
 /* --- The restore of a cluster --------------------------------------------- */
@@ -324,8 +327,10 @@ int apply_import_sandbox(struct apply *apply,
                                    .replica_count =
                                        apply->command->replica_count,
                                    .replicas = apply->command->replicas};
-    struct sandbox *sandbox;
-    int rv = apply_add_sandbox(apply, &values, NULL, &sandbox);
+    struct sandbox *sandbox = NULL;
+    int rv = apply_knows_options(apply, values.options)
+                 ? apply_add_sandbox(apply, &values, NULL, &sandbox)
+                 : ERR_UNSUPPORTED;
 
     if (rv == 0) {
         registry_fail_sandbox(&apply->machine->registry, sandbox);

@@ -7,7 +7,8 @@
  *                                                 and starts it
  *
  * Until RESTORED each new owner repeats this. After it the copy's state is an
- * acknowledged state of the sandbox. */
+ * acknowledged state of the sandbox. For a lock, the leader takes the owner's
+ * part (command_lock_restores.c). */
 #include "base/err.h"
 #include "command/apply.h"
 #include "command/backup_record.h"
@@ -180,6 +181,9 @@ int apply_restore(struct apply *apply)
         return ERR_BUSY;
     }
     apply->result->sandbox = sandbox;
+    if (sandbox->is_lock) {
+        return apply_restore_lock(apply, sandbox, copy);
+    }
     apply_try_again(apply, sandbox);
     registry_restore_from(registry, sandbox, copy,
                           (enum copy_restore)apply->command->copy.how);
@@ -195,14 +199,17 @@ int apply_restored(struct apply *apply)
     struct registry *registry = &apply->machine->registry;
     struct copy *copy = named_copy(apply);
     struct sandbox *sandbox = registry_sandbox(registry, command->id);
+    bool ends_lock;
     int rv;
 
     if (sandbox == NULL) {
         return ERR_NOT_FOUND;
     }
     apply->result->sandbox = sandbox;
-    if (sandbox->epoch != command->epoch || sandbox->worker == NULL ||
-        copy == NULL || registry_restoring(registry, sandbox) != copy ||
+    ends_lock = lock_only_restores(sandbox);
+    if (sandbox->epoch != command->epoch ||
+        (sandbox->worker == NULL && !sandbox->is_lock) || copy == NULL ||
+        registry_restoring(registry, sandbox) != copy ||
         registry_must_yield(registry, sandbox)) {
         return ERR_STALE_EPOCH;
     }
@@ -212,6 +219,9 @@ int apply_restored(struct apply *apply)
         if (copy->kind == COPY_MOVES) {
             apply_drop_copy(apply, copy);
         }
+    }
+    if (rv == 0 && sandbox->is_lock) {
+        apply_restored_lock(apply, sandbox, ends_lock);
     }
     return rv;
 }

@@ -15,6 +15,7 @@
 #include "command/apply.h"
 #include "command/backup_record.h"
 #include "registry/iterator.h"
+#include "registry/kept_states.h"
 #include "registry/locks.h"
 #include "registry/lost_states.h"
 #include "registry/options.h"
@@ -36,6 +37,9 @@ bool apply_misuses_lock(const struct apply *apply)
         [COMMAND_BRING] = true,
         [COMMAND_IMPORT] = true,
         [COMMAND_IMPORTED] = true,
+        [COMMAND_KEEP] = true,
+        [COMMAND_RESTORE] = true,
+        [COMMAND_RESTORED] = true,
         [COMMAND_DISCARD] = true,
         [COMMAND_DISCARD_ALL] = true,
         [COMMAND_REMOVE_POLICY] = true,
@@ -57,8 +61,21 @@ bool apply_misuses_lock(const struct apply *apply)
     return sandbox != NULL && sandbox->is_lock;
 }
 
+bool apply_knows_options(const struct apply *apply, struct bytes options)
+{
+    return apply_has_version(apply, COMMAND_VERSION_8) ||
+           !options_are_of_lock(options);
+}
+
 static int check_record(const struct sandbox *sandbox, bool is_acquisition)
 {
+    /* Nothing says whose state this was, as for create_sandbox. */
+    if (kept_is_adopted(sandbox) && is_acquisition) {
+        return sandbox->next == NULL ? 0 : ERR_BUSY;
+    }
+    if (lost_state_is_placeholder(sandbox)) {
+        return ERR_STATE_LOST;
+    }
     if (!sandbox->is_lock) {
         return is_acquisition ? ERR_EXISTS : ERR_FORBIDDEN;
     }
@@ -90,13 +107,17 @@ int command_check_lock(const struct command_machine *machine, struct bytes id,
     if (rv != 0) {
         return rv;
     }
+    if (machine->locks_paused_epoch != 0) {
+        return ERR_CLOSED;
+    }
     if (machine->held_epoch != 0) {
         return ERR_BUSY;
     }
     return registry->locks.count >= LOCKS_HELD_MAX ? ERR_LIMIT : 0;
 }
 
-/* Adds the record of the command's id, as FAILED. */
+/* Adds the record of the command's id, as FAILED. It replaces the record of an
+ * adopted state (registry/kept_states.h). */
 static int add_record(struct apply *apply, struct bytes options,
                       struct sandbox **ret_sandbox)
 {
@@ -108,11 +129,37 @@ static int add_record(struct apply *apply, struct bytes options,
                                    .epoch = apply->index,
                                    .replica_count = command->replica_count,
                                    .replicas = command->replicas};
-    int rv = apply_add_sandbox(apply, &values, NULL, ret_sandbox);
+    int rv = *ret_sandbox == NULL
+                 ? apply_add_sandbox(apply, &values, NULL, ret_sandbox)
+                 : apply_specify(apply, values, NULL, ret_sandbox);
 
     if (rv == 0) {
         registry_fail_sandbox(&apply->machine->registry, *ret_sandbox);
     }
+    return rv;
+}
+
+/* Gives `*sandbox` this option, or a new record if it isn't that of a lock. */
+static int put_option(struct apply *apply, struct sandbox **sandbox,
+                      const struct lock_option *option, uint8_t rf)
+{
+    bool is_new = *sandbox == NULL || !(*sandbox)->is_lock;
+    struct bytes present = is_new ? bytes_of(NULL, 0) : (*sandbox)->options;
+    struct buf options;
+    int rv;
+
+    buf_init(&options, REGISTRY_OPTIONS_SIZE_MAX);
+    rv = lock_put_options(present, option, rf, &options);
+    if (rv == 0 && is_new) {
+        rv = add_record(apply, buf_bytes(&options), sandbox);
+    } else if (rv == 0 && !bytes_equal(buf_bytes(&options), present)) {
+        const struct resources need = (*sandbox)->need;
+
+        rv = registry_change_options(&apply->machine->registry, *sandbox,
+                                     buf_bytes(&options), &need,
+                                     (*sandbox)->priority);
+    }
+    buf_close(&options);
     return rv;
 }
 
@@ -121,22 +168,8 @@ static int lock(struct apply *apply, struct sandbox *sandbox,
                 const struct lock_option *option, uint8_t rf)
 {
     struct registry *registry = &apply->machine->registry;
-    struct buf options;
-    int rv;
+    int rv = put_option(apply, &sandbox, option, rf);
 
-    buf_init(&options, REGISTRY_OPTIONS_SIZE_MAX);
-    rv =
-        lock_put_options(sandbox == NULL ? bytes_of(NULL, 0) : sandbox->options,
-                         option, rf, &options);
-    if (rv == 0 && sandbox == NULL) {
-        rv = add_record(apply, buf_bytes(&options), &sandbox);
-    } else if (rv == 0 && !bytes_equal(buf_bytes(&options), sandbox->options)) {
-        const struct resources need = sandbox->need;
-
-        rv = registry_change_options(registry, sandbox, buf_bytes(&options),
-                                     &need, sandbox->priority);
-    }
-    buf_close(&options);
     rv = rv == 0 ? registry_take_lock(registry, sandbox, apply->index) : rv;
     if (rv == 0) {
         apply->result->sandbox = sandbox;
@@ -174,16 +207,47 @@ int apply_lock_for_nobody(struct apply *apply, struct sandbox *sandbox)
 {
     struct lock_option option = lock_option_of(sandbox->options);
 
+    option.holder = lock_stand_in(true);
+    return apply_take_lock(apply, sandbox, &option);
+}
+
+int apply_take_lock(struct apply *apply, struct sandbox *sandbox,
+                    const struct lock_option *option)
+{
     ensure(sandbox->is_lock);
-    option.holder = bytes_of_string("w\006nobody");
-    return lock(apply, sandbox, &option, 0);
+    return lock(apply, sandbox, option, 0);
+}
+
+void apply_end_lock(struct apply *apply, struct sandbox *sandbox)
+{
+    registry_end_lock(&apply->machine->registry, sandbox);
+    registry_sleep_imported(&apply->machine->registry, sandbox);
+    apply_emit_sandbox(apply, EVENT_UNLOCKED, sandbox, NULL);
+}
+
+int apply_release_lock(struct apply *apply, struct sandbox *sandbox)
+{
+    struct lock_option option;
+
+    if (!sandbox->is_restoring) {
+        apply_end_lock(apply, sandbox);
+        return 0;
+    }
+    option = lock_option_of(sandbox->options);
+    option.holder = lock_stand_in(false);
+    return put_option(apply, &sandbox, &option, 0);
 }
 
 int apply_lose_lock_state(struct apply *apply, struct sandbox *sandbox)
 {
     struct registry *registry = &apply->machine->registry;
-    int rv = registry_put_failures(registry, sandbox, 1, lost_state_reason());
+    int rv = sandbox->status == SANDBOX_SLEEPING
+                 ? registry_take_lock(registry, sandbox, sandbox->epoch)
+                 : 0;
 
+    rv = rv == 0
+             ? registry_put_failures(registry, sandbox, 1, lost_state_reason())
+             : rv;
     if (rv == 0) {
         /* From here on its status records the loss (registry/lost_states.h). */
         sandbox->has_run = false;
@@ -198,22 +262,19 @@ int apply_lose_lock_state(struct apply *apply, struct sandbox *sandbox)
 int apply_unlock(struct apply *apply)
 {
     const struct command *command = apply->command;
-    struct registry *registry = &apply->machine->registry;
-    const struct lock *held =
-        registry_lock_at(registry, command->id, command->epoch);
-    struct sandbox *sandbox;
+    struct sandbox *sandbox =
+        registry_sandbox(&apply->machine->registry, command->id);
 
-    if (held == NULL) {
+    if (sandbox == NULL || !sandbox->is_lock ||
+        sandbox->epoch != command->epoch || sandbox->status == SANDBOX_FAILED) {
         return 0; /* it has ended already */
     }
-    sandbox = held->sandbox;
     if (command->lock.is_lost != 0) {
         return apply_lose_lock_state(apply, sandbox);
     }
-    registry_end_lock(registry, sandbox);
-    registry_sleep_imported(registry, sandbox);
-    apply_emit_sandbox(apply, EVENT_UNLOCKED, sandbox, NULL);
-    return 0;
+    return sandbox->status == SANDBOX_LOCKED
+               ? apply_release_lock(apply, sandbox)
+               : 0;
 }
 
 /* The next holder begins without a state. */

@@ -15,6 +15,7 @@
 #include "command/apply.h"
 #include "command/backup_record.h"
 #include "registry/lost_states.h"
+#include "registry/options.h"
 #include "registry/replica_sets.h"
 
 /* --- The target -------------------------------------------------------------
@@ -119,6 +120,9 @@ int apply_bring(struct apply *apply)
     if (source == NULL) {
         return ERR_CLOSED;
     }
+    if (!apply_knows_options(apply, values.options)) {
+        return ERR_UNSUPPORTED;
+    }
     memcpy(values.copy.replicas, command->replicas,
            command->replica_count * sizeof(values.copy.replicas[0]));
     before = merge_source_sandbox(source, command->id);
@@ -195,6 +199,15 @@ static int settle(struct apply *apply, const struct merge_sandbox *received)
         return rv;
     }
     apply_emit_copy(apply, EVENT_COPY_KEPT, copy);
+    if (is_new && sandbox->is_lock) {
+        return apply_settle_new_lock(apply, sandbox, copy);
+    }
+    if (sandbox->is_lock != options_are_of_lock(received->options)) {
+        return 0; /* neither could use the other's state */
+    }
+    if (sandbox->is_lock) {
+        return apply_settle_same_lock(apply, sandbox, received, copy);
+    }
     if (is_new) {
         registry_restore_from(registry, sandbox, copy, COPY_TAKE);
         apply_emit_sandbox(apply, EVENT_UNPLACED, sandbox, NULL);
@@ -556,5 +569,5 @@ int apply_remain(struct apply *apply)
         return ERR_CLOSED;
     }
     enter(apply, MERGE_NONE);
-    return 0;
+    return apply_fence_holders(apply);
 }

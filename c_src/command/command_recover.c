@@ -6,7 +6,7 @@
  *   RECOVER ──> nobody has a lease, none is granted ──RESUME──> as usual
  *
  * The leader proposes RESUME once every lease that the lost members may have
- * renewed has expired. */
+ * renewed has expired. Locks wait longer (command_lock_restores.c). */
 #include "base/ensure.h"
 #include "base/err.h"
 #include "command/apply.h"
@@ -58,6 +58,9 @@ static int adopt(struct apply *apply, struct sandbox *sandbox, int rv)
 {
     struct registry *registry = &apply->machine->registry;
 
+    if (sandbox->is_lock && (rv == 0 || rv == ERR_NOT_FOUND)) {
+        return apply_recover_lock(apply, sandbox, rv == ERR_NOT_FOUND);
+    }
     if (sandbox->status == SANDBOX_SLEEPING && rv == 0 && sandbox->has_timers) {
         return doubt_alarm(apply, sandbox);
     }
@@ -180,6 +183,9 @@ int apply_recover(struct apply *apply)
     takeover_close(&machine->takeover);
     machine->epoch_base += command->recovery.jump;
     machine->held_epoch = apply->index;
+    if (apply_has_version(apply, COMMAND_VERSION_8)) {
+        machine->locks_paused_epoch = apply->index;
+    }
     if (machine->database.key != 0) {
         /* The database then refuses the lost members. */
         machine->database.generation = apply->index + command->recovery.jump;
@@ -203,5 +209,5 @@ int apply_resume(struct apply *apply)
         return ERR_STALE_EPOCH;
     }
     machine->held_epoch = 0;
-    return 0;
+    return apply_fence_holders(apply);
 }

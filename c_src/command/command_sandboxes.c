@@ -385,7 +385,7 @@ int apply_stop(struct apply *apply)
     if (sandbox == NULL) {
         return apply_erase_kept(apply, apply->command->id);
     }
-    if (sandbox->status == SANDBOX_LOCKED) {
+    if (sandbox->status == SANDBOX_LOCKED && !lock_only_restores(sandbox)) {
         return ERR_IN_USE;
     }
     if (sandbox->worker == NULL) {

@@ -226,6 +226,8 @@
     /* Locks an id under a new epoch, and creates its record if needed. */     \
     ROW(LOCK, 93, 8, lock, (ID, LOCK_TERMS, REPLICAS), NOTHING, CREATES)       \
     /* The lock EPOCH was released, or has expired. */                         \
-    ROW(UNLOCK, 94, 8, unlock, (ID, EPOCH, LOCK_LOST), NOTHING, ENDS)
+    ROW(UNLOCK, 94, 8, unlock, (ID, EPOCH, LOCK_LOST), NOTHING, ENDS)          \
+    /* After RECOVER: locks may be granted again. */                           \
+    ROW(RESUME_LOCKS, 95, 8, resume_locks, (EPOCH), NOTHING, ENDS)
 
 #endif

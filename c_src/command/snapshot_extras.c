@@ -104,6 +104,11 @@ static const struct field incomplete_fields[] = {
     {0},
 };
 
+static const struct field locks_paused_fields[] = {
+    FIELD_U64_IN(command_machine, locks_paused_epoch, 1, UINT64_MAX),
+    {0},
+};
+
 static void put_releases(const struct command_machine *machine,
                          struct buf *bytes, const void *item)
 {
@@ -198,7 +203,8 @@ static int take_takeover(struct command_machine *machine, struct fields *fields,
         .fields = repositories_fields)                                    \
     ROW(140, 8, .fields = missed_from_fields)                             \
     ROW(170, 10, .fields = lease_rule_fields)                             \
-    ROW(171, 1, .fields = incomplete_fields)
+    ROW(171, 1, .fields = incomplete_fields)                              \
+    ROW(180, 8, .fields = locks_paused_fields)
 
 #define AS_EXTRA(tag, size_max, ...) {tag, __VA_ARGS__},
 const struct extra machine_extras[] = {MACHINE_EXTRAS(AS_EXTRA){0}};

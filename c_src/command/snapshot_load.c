@@ -257,7 +257,7 @@ static bool sandbox_is_valid(const struct snapshot_load *load,
            (sandbox->pid.size > 0) == (sandbox->status == SANDBOX_RUNNING) &&
            (sandbox->list_order == 0) ==
                registry_status_is_idle(sandbox->status) &&
-           !(sandbox->is_restoring &&
+           !(sandbox->is_restoring && sandbox->status != SANDBOX_LOCKED &&
              registry_status_is_idle(sandbox->status)) &&
            (sandbox->failures <= COMMAND_START_FAILURES_MAX ||
             has_version_2(load)) &&

@@ -369,6 +369,15 @@ static int write_log(struct recover *recover)
         command.replica_count++;
     }
     buf_init(&batch, RAFT_PROPOSAL_SIZE_MAX);
+    /* The lost members may have raised the version that this member is prepared
+     * for, and granted locks. Only a recovery under that version outwaits them.
+     */
+    if (target->machine.version < COMMAND_VERSION_8 &&
+        target->descriptor.version >= COMMAND_VERSION_8) {
+        command_encode(&batch,
+                       &(struct command){.type = COMMAND_RAISE,
+                                         .cluster.version = COMMAND_VERSION_8});
+    }
     command_encode(&batch, &command);
     rv = buf_error(&batch);
     if (rv == 0) {

@@ -97,6 +97,24 @@ int lock_put_options(struct bytes present, const struct lock_option *option,
     return rv;
 }
 
+struct bytes lock_stand_in(bool is_held)
+{
+    return bytes_of_string(is_held ? "w\006nobody" : "w\007restore");
+}
+
+bool lock_only_restores(const struct sandbox *sandbox)
+{
+    return sandbox->is_restoring &&
+           bytes_equal(lock_option_of(sandbox->options).holder,
+                       lock_stand_in(false));
+}
+
+bool lock_is_held(const struct sandbox *sandbox)
+{
+    return sandbox->status == SANDBOX_LOCKED && !lock_only_restores(sandbox) &&
+           lock_option_of(sandbox->options).was_acquired;
+}
+
 struct lock *registry_lock(const struct registry *registry, struct bytes id)
 {
     return map_get(&registry->locks, id);

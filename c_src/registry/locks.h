@@ -55,6 +55,18 @@ struct lock_option lock_option_of(struct bytes options);
 int lock_put_options(struct bytes present, const struct lock_option *option,
                      uint8_t rf, struct buf *out) MUST_USE;
 
+/* Returns the `holder` of a lock that the cluster has taken itself: `nobody` if
+ * it must last for its `ttl`, or `restore` if it ends with its restore. */
+struct bytes lock_stand_in(bool is_held);
+
+/* Returns whether a record is locked only until it has the state of a conflict
+ * copy. */
+bool lock_only_restores(const struct sandbox *sandbox);
+
+/* Returns whether a holder may rely on a record's lock. A write without an
+ * epoch was promised no time. */
+bool lock_is_held(const struct sandbox *sandbox);
+
 /* Returns the lock of a record, or NULL if it isn't LOCKED. */
 struct lock *registry_lock(const struct registry *registry, struct bytes id);
 

@@ -239,7 +239,7 @@ static void check_sandbox(const struct sandbox *sandbox)
     if (registry_status_is_idle(sandbox->status)) {
         ensure(list_is_empty(&sandbox->worker_link) ==
                (sandbox->status != SANDBOX_SLEEPING));
-        ensure(!sandbox->is_restoring);
+        ensure(!sandbox->is_restoring || sandbox->status == SANDBOX_LOCKED);
     }
 }
 

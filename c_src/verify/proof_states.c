@@ -158,6 +158,14 @@ static bool has_no_owner(const struct proof_claim *claim)
            !proof_has_grant(claim);
 }
 
+/* The journal has each epoch of a lock as `imported`, without its predecessor.
+ * But a seal that finds any version shows that the id wasn't deleted since, so
+ * that version must be the newest one that was acknowledged. */
+static bool continues_lock(const struct proof_claim *claim)
+{
+    return claim->is_imported && claim->sealed_epoch != 0;
+}
+
 void proof_check_states(struct proof *proof,
                         const struct proof_subject *subject,
                         const struct proof_claim *const *claims, size_t count)
@@ -179,7 +187,8 @@ void proof_check_states(struct proof *proof,
                     claim->write_place);
         }
         /* The first owner finds no state, and the predecessor must be known. */
-        if (!is_granted || last == NULL || claim->prior != last->epoch) {
+        if (!continues_lock(claim) &&
+            (!is_granted || last == NULL || claim->prior != last->epoch)) {
             acked = NULL;
         }
         if (acked != NULL && claim->sealed_place.offset != 0 &&

@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc Copies the sandboxes and conflict copies of a source cluster to the target cluster
+%% @doc Copies the sandboxes, locks and conflict copies of a source cluster to the target cluster
 %% (quorate_merge_steps). Sandboxes are copied while they keep running, and this node remembers the
 %% version of each state. Once they have stopped, only new and changed sandboxes are copied; the
 %% target replaces what it has of an id.
@@ -125,11 +125,20 @@ rows(#{own := Own}) ->
     all_rows(Own).
 
 all_rows(Own) ->
-    Read = fun(Options) -> quorate_merge_call:rows(Own, quorate, sandboxes, [Options]) end,
+    Locks = try
+                add_rows(Own, quorum_manager, locks, [])
+            catch
+                throw:unsupported -> []; % before cluster version 8
+                throw:{undef, _} -> []
+            end,
+    add_rows(Own, quorate, sandboxes, [Lock#{worker => undefined} || Lock <- Locks]).
+
+add_rows(Own, Module, Function, Earlier) ->
+    Read = fun(Options) -> quorate_merge_call:rows(Own, Module, Function, [Options]) end,
     Add = fun(Page, Rows) when length(Rows) + length(Page) < ?PAGES_MAX * ?PAGE -> Rows ++ Page;
              (_, _) -> throw(limit)
           end,
-    quorate_pagination:fold(Add, [], quorate_pagination:new(Read, id, #{limit => ?PAGE})).
+    quorate_pagination:fold(Add, Earlier, quorate_pagination:new(Read, id, #{limit => ?PAGE})).
 
 %% A call in doubt ends the attempt: it could arrive after the one with the last state, and
 %% replace that.
@@ -178,7 +187,13 @@ send(Call, Attempt, {Own, Epoch, [Stored]}, Plan) ->
                 throw:{badarg, record} -> Send(Record) % a target of an earlier release
             end;
         error ->
-            Send(Record)
+            try
+                Send(Record)
+            catch
+                throw:Reason when element(1, element(5, Record)) =:= lock,
+                                  Reason =:= unsupported orelse Reason =:= {badarg, record} ->
+                    throw(locks_refused)
+            end
     end.
 
 %% Several at a time, in their order, since each one waits for disks.
@@ -201,12 +216,14 @@ copy_conflict({Id, Copy, Epoch}, About, Own, Target) ->
         {ok, []} -> ok % its state has not been stored
     end.
 
-%% A sandbox that was stopped in the target needs no copies any more.
-keep_copy(Copy, Target) ->
+%% A sandbox that was stopped in the target needs no copies any more. One that has not restarted for
+%% the merge may have a lower epoch than the copy.
+keep_copy([Id, _ | Rest] = Copy, Target) ->
     try ask_target(Target, {conflict_resolver, keep_copy, Copy}) of
         {ok, _} -> ok
     catch
-        throw:not_found -> ok
+        throw:not_found -> ok;
+        throw:{stale_epoch, Current} -> keep_copy([Id, Current | Rest], Target)
     end.
 
 %% Internals: the configuration

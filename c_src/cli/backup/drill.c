@@ -8,6 +8,7 @@
 #include "cli/backup/import.h"
 #include "cli/backup/scratch.h"
 #include "command/command.h"
+#include "registry/locks.h"
 #include "registry/options.h"
 
 #include <inttypes.h>
@@ -31,12 +32,29 @@ static bool may_have_status(const struct backup_record *record,
             term_has(record->sandbox.options, "timers"));
 }
 
+/* A held lock is restored for nobody, and may have expired since. */
+static bool is_same_lock(const struct backup_record *a,
+                         const struct backup_record *b)
+{
+    const struct lock_option saved = lock_option_of(a->sandbox.options);
+    const struct lock_option found = lock_option_of(b->sandbox.options);
+
+    return options_are_of_lock(b->sandbox.options) &&
+           saved.ttl_ms == found.ttl_ms &&
+           saved.was_acquired == found.was_acquired &&
+           b->sandbox.status <= BACKUP_SLEEPING;
+}
+
 static bool is_same_record(const struct backup_record *a,
                            const struct backup_record *b)
 {
     if (a->kind == BACKUP_COPY) {
         return bytes_equal(a->id, b->id) && a->copy.epoch == b->copy.epoch &&
                bytes_equal(a->copy.about, b->copy.about);
+    }
+    if (a->sandbox.status == BACKUP_ACTIVE &&
+        options_are_of_lock(a->sandbox.options)) {
+        return is_same_lock(a, b);
     }
     return bytes_equal(a->sandbox.spec, b->sandbox.spec) &&
            bytes_equal(a->sandbox.options, b->sandbox.options) &&

@@ -120,6 +120,12 @@ static int tell_refusal(struct pipeline *pipeline,
         return backup_fail(job, ERR_REFUSED,
                            "another restore has begun in this cluster");
     }
+    if (bytes_is(answer->error, "locked")) {
+        return backup_fail(job, ERR_REFUSED,
+                           "the lock %s is held; stop its holder and its "
+                           "standbys, and repeat the command",
+                           backup_label(transfer->record.id).text);
+    }
     if (bytes_is(answer->error, "already_exists") &&
         pipeline->import->run == 0) {
         return 0;

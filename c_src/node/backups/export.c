@@ -17,6 +17,7 @@
 #include "etf/writer.h"
 #include "node/backups/internal.h"
 #include "registry/conflict_copies.h"
+#include "registry/locks.h"
 #include "registry/lost_states.h"
 
 enum {
@@ -149,10 +150,12 @@ int exports_keep_value(struct node *node, const struct state_completion *done,
 }
 
 /* A merge transfers a sandbox without a state as a copy of this atom. */
-static bool is_merged_without_state(const struct state_export *export,
+static bool is_merged_without_state(const struct node *node,
+                                    const struct state_export *export,
                                     const struct request *request)
 {
     return export->source != request->api.copy &&
+           registry_lock(&node->machine.registry, request->api.id) == NULL &&
            term_is(export->value, "undefined");
 }
 
@@ -174,7 +177,7 @@ static void stored(struct node *node, struct request *request,
         export->version = done->version;
         export->is_lost = export->has_state && !done->has_value;
         rv = exports_keep_value(node, done, &export->blob, &export->value);
-        if (rv == 0 && is_merged_without_state(export, request)) {
+        if (rv == 0 && is_merged_without_state(node, export, request)) {
             drop_value(node, export);
         }
     }

@@ -13,6 +13,7 @@
 #include "node/eviction/eviction.h"
 #include "node/postgres/postgres.h"
 #include "node/sandboxes/sandboxes.h"
+#include "registry/locks.h"
 #include "registry/lost_states.h"
 
 /* Members pass the terms of a record on to other nodes. */
@@ -91,13 +92,30 @@ void import_choose_replicas(const struct node *node,
         (uint8_t)sandboxes_choose_replicas(node, &asked, command->replicas);
 }
 
+/* RESTORE would refuse a held lock too, but then the new copy would stay. */
+static bool refuses_copy(struct node *node, struct request *request,
+                         const struct backup_record *record)
+{
+    const struct lock *lock =
+        registry_lock(&node->machine.registry, record->id);
+
+    if (record->kind != BACKUP_COPY || record->created_epoch != 0 ||
+        lock == NULL || !lock_is_held(lock->sandbox)) {
+        return false;
+    }
+    results_put_locked(result_begin(node), lock->sandbox);
+    request_finish(node, request);
+    return true;
+}
+
 /* A copy without a number is a new copy for a sandbox that exists. */
 static void import(struct node *node, struct request *request)
 {
     struct command command = {.type = COMMAND_IMPORT};
     struct backup_record record;
 
-    if (!take_record(node, request, &record)) {
+    if (!take_record(node, request, &record) ||
+        refuses_copy(node, request, &record)) {
         return;
     }
     /* One sandbox would end the hold, and all others would start empty. */

@@ -68,23 +68,49 @@ static void seal_again(struct node *node, struct lock *lock, uint64_t now_ms)
     }
 }
 
+/* Ends the pause after a recovery. The lost members have renewed nothing since
+ * this leader began. */
+static void resume(struct node *node, uint64_t now_ms)
+{
+    struct locks *locks = node->locks;
+    const struct command command = {.type = COMMAND_RESUME_LOCKS,
+                                    .epoch = node->machine.locks_paused_epoch};
+
+    if (now_ms >= locks->deadlines.since_ms +
+                      lock_deadlines_duration_ms(LOCK_TTL_MS_MAX) &&
+        now_ms >= locks->resumed_ms + AGAIN_MS &&
+        consensus_propose(node, &command, NULL, NULL) == 0) {
+        locks->resumed_ms = now_ms;
+        log_line(LOG_INFO, "locks_resume", "epoch=%llu",
+                 (unsigned long long)command.epoch);
+    }
+}
+
 void expiry_tick(struct node *node)
 {
     struct registry *registry = &node->machine.registry;
     struct lock *expired = NULL;
+    bool is_paused = node->machine.locks_paused_epoch != 0;
     uint64_t now_ms;
 
-    if (registry->locks.count == 0 || !expiry_leads(node, &now_ms)) {
+    if ((registry->locks.count == 0 && !is_paused) ||
+        !expiry_leads(node, &now_ms)) {
         return;
+    }
+    if (is_paused) {
+        resume(node, now_ms);
     }
     for (uint32_t i = 0;
          i < CHECKS_A_TICK &&
          lock_deadlines_check(&node->locks->deadlines, registry, now_ms,
                               now_ms + AGAIN_MS, &expired);
          i++) {
-        if (expired != NULL && expired->is_sealed) {
+        if (expired == NULL || expired->sandbox->is_restoring) {
+            continue;
+        }
+        if (expired->is_sealed) {
             propose_expiry(node, expired->sandbox);
-        } else if (expired != NULL) {
+        } else {
             seal_again(node, expired, now_ms);
         }
     }

@@ -11,6 +11,7 @@
 #include "base/err.h"
 #include "etf/build.h"
 #include "node/locks/internal.h"
+#include "state/chain.h"
 
 static struct lock *lock_of(const struct node *node,
                             const struct request *request)
@@ -33,6 +34,11 @@ static void answer_acquired(struct node *node, uint64_t number,
     }
     if (done->rv != 0) {
         sealing_fail(node, request, done->rv);
+        return;
+    }
+    /* An adopted state (registry/kept_states.h) may be that of a server. */
+    if (chain_is(done->value)) {
+        request_fail(node, request, ERR_EXISTS);
         return;
     }
     map = term_map_begin(term_tagged(result_begin(node), "ok"));

@@ -19,9 +19,15 @@ struct locks {
     struct list woken;                 /* struct request: about to continue */
     struct list sealed;                /* struct request: about to write */
     struct list seals;                 /* sealing.c: those in progress */
-    uint32_t standby_count;            /* calls of await_unlock */
-    uint32_t expiry_seal_count;        /* seals of expiry.c in progress */
-    uint32_t swept;                    /* the list that was last swept */
+    struct list restores;              /* restoring.c: those in progress */
+    size_t restore_position;           /* of its pass */
+    uint64_t restores_size;            /* of their copies */
+    uint32_t restore_count;
+    bool is_closed;
+    uint64_t resumed_ms;        /* when RESUME_LOCKS was last proposed */
+    uint32_t standby_count;     /* calls of await_unlock */
+    uint32_t expiry_seal_count; /* seals of expiry.c in progress */
+    uint32_t swept;             /* the list that was last swept */
     uint64_t quorum_seen_ms;
 };
 
@@ -63,6 +69,13 @@ void sealing_close(struct node *node);
  * has caught up. Then `*ret_now_ms` is the time. */
 bool expiry_leads(struct node *node, uint64_t *ret_now_ms);
 void expiry_tick(struct node *node);
+
+/* restoring.c */
+void restoring_turn(struct node *node);
+void restoring_close(struct node *node);
+
+/* unowned.c: starts the writes whose seals are complete. */
+void unowned_turn(struct node *node);
 
 /* waiting.c. waiting_add() has a request wait until waiting_wake() is called
  * for its id. It is started again in waiting_continue(). */

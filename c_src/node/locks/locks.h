@@ -6,6 +6,7 @@
  *   holders.c   acquire_lock, renew_lock and release_lock
  *   unowned.c   replicate_state/2, under a short lock of the leader
  *   expiry.c    ends the locks that weren't renewed
+ *   restoring.c gives a lock the state of a conflict copy
  *   waiting.c   await_unlock, and calls that wait for their turn
  *
  * Holders write their states like owners, at any member
@@ -17,8 +18,8 @@
 
 extern const struct part locks_part;
 
-/* In each turn, after the results of the disk: starts the writes whose seals
- * are complete. */
+/* In each turn, after the results of the disk: continues the writes and the
+ * restores whose steps are complete. */
 void locks_turn(struct node *node);
 
 #endif

@@ -19,7 +19,20 @@ static void open_locks(struct node *node)
     list_init(&locks->woken);
     list_init(&locks->sealed);
     list_init(&locks->seals);
+    list_init(&locks->restores);
     locks->seed[0] = rng_next(&node->rng);
+}
+
+static void close_locks(struct node *node)
+{
+    sealing_close(node);
+    restoring_close(node);
+}
+
+void locks_turn(struct node *node)
+{
+    unowned_turn(node);
+    restoring_turn(node);
 }
 
 static void tick(struct node *node)
@@ -30,7 +43,8 @@ static void tick(struct node *node)
 
 static void on_event(struct node *node, const struct command_event *event)
 {
-    if (event->type == EVENT_UNLOCKED) {
+    if (event->type == EVENT_UNLOCKED ||
+        (event->type == EVENT_REMOVED && event->sandbox->is_lock)) {
         waiting_wake(node, event->sandbox->id);
     }
 }
@@ -42,7 +56,7 @@ const struct part locks_part = {
     .handlers =
         PART_HANDLERS(holders_handlers, unowned_handlers, waiting_handlers),
     .open = open_locks,
-    .close = sealing_close,
+    .close = close_locks,
     .tick = tick,
     .event = on_event,
     .applied = waiting_continue,

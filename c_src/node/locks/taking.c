@@ -10,6 +10,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "etf/term.h"
+#include "etf/writer.h"
 #include "node/locks/internal.h"
 #include "node/postgres/postgres.h"
 #include "node/sandboxes/sandboxes.h"
@@ -125,6 +126,13 @@ static void refuse(struct node *node, struct request *request, int rv)
         results_put_locked(
             result_begin(node),
             registry_sandbox(&node->machine.registry, request->api.id));
+        request_finish(node, request);
+    } else if (rv == ERR_CLOSED) {
+        etf_put_binary(
+            results_begin_error(result_begin(node), "recovering"),
+            bytes_of_string("no lock is granted for 62 s after `quorate "
+                            "recover`, because the lost members may have "
+                            "granted it; try again then"));
         request_finish(node, request);
     } else if (rv == ERR_FORBIDDEN) {
         request_badarg(node, request, "needs_epoch");

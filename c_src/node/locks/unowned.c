@@ -85,7 +85,7 @@ static void write_state(struct node *node, struct request *request)
     }
 }
 
-void locks_turn(struct node *node)
+void unowned_turn(struct node *node)
 {
     struct list *first;
 

@@ -24,10 +24,10 @@ struct taking {
 
 /* Appends `{ok, Record, Epoch`, of a tuple with this many further elements. */
 static void put_sandbox(struct buf *result, const struct sandbox *sandbox,
-                        uint32_t further)
+                        const struct state_completion *done, uint32_t further)
 {
     results_put_ok_tuple(result, 3 + further);
-    merge_put_record(result, sandbox);
+    merge_put_record(result, sandbox, done->has_value && done->value.size > 0);
     etf_put_u64(result, sandbox->epoch);
 }
 
@@ -96,7 +96,7 @@ static void taken(struct node *node, struct states_task *states,
     }
     result = result_begin(node);
     if (has_record) {
-        put_sandbox(result, sandbox, 1);
+        put_sandbox(result, sandbox, done, 1);
     } else {
         results_put_ok_tuple(result, 2);
     }
@@ -179,7 +179,7 @@ static void peeked(struct node *node, struct request *request,
         return;
     }
     result = result_begin(node);
-    put_sandbox(result, sandbox, 2);
+    put_sandbox(result, sandbox, done, 2);
     put_state(node, result, done);
     TERM_PUT_TUPLE(result, OF_U64(done->version.epoch),
                    OF_U64(done->version.seq));

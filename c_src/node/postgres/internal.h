@@ -148,6 +148,7 @@ struct adoption {
     bool has_failed;     /* one of them; the page is repeated */
     bool is_paused;      /* until the next tick */
     bool is_full;        /* the registry */
+    bool lacks_version;  /* for a lock; this was logged */
     bool is_listed;
     uint64_t lost;        /* rows */
     uint64_t lost_before; /* the page */

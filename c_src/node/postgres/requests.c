@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "command/backup_record.h"
 #include "node/postgres/internal.h"
+#include "registry/locks.h"
 #include "state/replica.h"
 
 static struct bytes ticket_of(const struct state_message *request)
@@ -30,14 +31,20 @@ static void refuse(struct node *node, struct pg_job *job,
 
 /* Returns the epoch up to which this member knows what the log says about the
  * request's state. The last log entry may be only partly applied, so it counts
- * only if it has created this sandbox or begun this move. The result is never
- * above the log, although the number of a conflict copy may be. */
+ * only if it has created this sandbox, begun this move or granted this lock.
+ * The result is never above the log, although the number of a conflict copy may
+ * be.
+ *
+ * So the seal of a lock replaces any earlier entry of its row, and a successor
+ * knows that the lock is held, and for how long, before its holder does. */
 static uint64_t logged_of(const struct node *node,
                           const struct state_message *request)
 {
     uint64_t epoch = postgres_epoch(node);
 
     return request->created_epoch == epoch ||
+                   registry_lock_at(&node->machine.registry, request->id,
+                                    epoch) != NULL ||
                    (request->is_move && request->stamp.replica_set == epoch)
                ? epoch
                : epoch - 1;
@@ -139,14 +146,19 @@ void postgres_submit(struct node *node, const struct state_send *send)
 
 /* Refuses a request for a state whose row is lost. The log records the loss
  * only when a start fails, and a move or a merge can't continue before that. So
- * a sleeping sandbox is woken. */
+ * a sleeping sandbox is woken, and a lock fails at once. */
 static void refuse_lost(struct node *node, struct pg_job *job)
 {
     const struct sandbox *sandbox =
         registry_sandbox(&node->machine.registry, job->id);
     const struct command wake = {.type = COMMAND_WAKE, .id = job->id};
 
-    if (sandbox != NULL && sandbox->status == SANDBOX_SLEEPING) {
+    if (sandbox != NULL && sandbox->is_lock) {
+        consensus_submit(node, &(struct command){.type = COMMAND_UNLOCK,
+                                                 .id = job->id,
+                                                 .epoch = sandbox->epoch,
+                                                 .lock.is_lost = 1});
+    } else if (sandbox != NULL && sandbox->status == SANDBOX_SLEEPING) {
         consensus_submit(node, &wake);
     }
     refuse(node, job, STATE_STATUS_IO);

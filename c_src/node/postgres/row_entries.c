@@ -18,6 +18,7 @@
 #include "base/mem.h"
 #include "command/backup_record.h"
 #include "node/postgres/internal.h"
+#include "registry/locks.h"
 
 enum {
     SENT_MAX = 512,
@@ -244,19 +245,25 @@ static bool is_in_database(const uint64_t *replicas, size_t count,
 
 /* Returns whether an event needs a separate write of the entry. A sandbox that
  * starts doesn't, because its seal writes the entry. A sandbox that came with a
- * merge does, because it may not start for a long time. */
+ * merge does, because it may not start for a long time. So does a lock for
+ * nobody, which is sealed only when it expires. */
 static bool changes_entry(const struct command_event *event)
 {
     return event->type == EVENT_CHANGED || event->type == EVENT_REMOVED ||
            (event->type == EVENT_UNPLACED && event->sandbox->is_restoring) ||
+           (event->type == EVENT_LOCKED &&
+            bytes_equal(lock_option_of(event->sandbox->options).holder,
+                        lock_stand_in(true))) ||
            event->sandbox->status == SANDBOX_SLEEPING ||
            event->sandbox->status == SANDBOX_FAILED;
 }
 
-/* A sandbox that comes asleep with a restore or a merge has had no owner. */
+/* A sandbox that comes asleep with a restore or a merge has had no owner. If
+ * the end of a lock is lost, a successor only outwaits it needlessly. */
 static bool is_sleep(const struct command_event *event)
 {
-    return event->type == EVENT_UNPLACED && event->worker != NULL &&
+    return ((event->type == EVENT_UNPLACED && event->worker != NULL) ||
+            event->type == EVENT_UNLOCKED) &&
            event->sandbox->status == SANDBOX_SLEEPING &&
            !event->sandbox->is_restoring;
 }

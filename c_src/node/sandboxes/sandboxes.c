@@ -558,6 +558,14 @@ static void on_event(struct node *node, const struct command_event *event)
         failures_tell_waiters(node, sandbox);
     } else if (event->type == EVENT_EVICTED || event->type == EVENT_SPECIFIED) {
         free_note(node, event->evicted);
+    } else if ((event->type == EVENT_UNLOCKED ||
+                event->type == EVENT_CHANGED) &&
+               sandbox->is_lock) {
+        /* restore_copy waits for this. */
+        tell_waiters(node, sandbox,
+                     sandbox->status == SANDBOX_FAILED ? OUTCOME_FAILED
+                                                       : OUTCOME_RUNS);
+        sandboxes_free_idle_note(sandbox);
     } else if (event->type == EVENT_STAYING) {
         moving_stays(node, sandbox);
     } else if (event->type == EVENT_UNPLACED &&

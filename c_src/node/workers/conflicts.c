@@ -135,6 +135,9 @@ static void conflicts_changed(struct node *node, struct request *request,
     if (result->rv == ERR_STALE_EPOCH && sandbox != NULL) {
         results_put_stale_epoch(result_begin(node), sandbox->epoch);
         request_finish(node, request);
+    } else if (result->rv == ERR_IN_USE && sandbox != NULL) {
+        results_put_locked(result_begin(node), sandbox);
+        request_finish(node, request);
     } else if (result->rv != 0 || request->api.type != API_RESTORE_COPY) {
         request_acknowledge(node, request, result);
     } else if (sandbox == NULL) {

@@ -10,7 +10,7 @@
 main() ->
     All = ["single", "killed", "snapshot", "trio", "grown", "embedded", "tables", "restarted",
            "restarted3", "carryover", "adoption", "trees", "records", "rooms", "rooms_postgres",
-           "durable", "children", "tree_parts", "tree_origins"
+           "durable", "children", "tree_parts", "tree_origins", "locks", "locks_backup"
            | compat_write_servers:names() ++ compat_write_jobs:names()],
     Only = string:lexemes(os:getenv("COMPAT_ONLY", string:join(All, " ")), " "),
     compat:run("make-fixtures", fun() ->
@@ -257,6 +257,12 @@ fixture("tree_parts") ->
 
 fixture("tree_origins") ->
     compat_write_durable:tree_origins();
+
+fixture("locks") ->
+    compat_locks:on_members();
+
+fixture("locks_backup") ->
+    compat_locks:in_backup();
 
 fixture("rooms") ->
     compat_write_rooms:on_members();

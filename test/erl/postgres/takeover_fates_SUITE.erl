@@ -89,6 +89,7 @@ compare(Readings, Node) ->
 
 examples() ->
     [accept_loss, backup_import_state, backup_import_bytes, create_sandbox, ensure_sandbox,
+     acquire_lock, replicate_unowned,
      replicate_state, delete_state, write_chain, checkpoint_now, stop_sandbox, retry_sandbox,
      change_sandbox, schedule_checkpoints, pin, unpin, revert_state, keep_copy, restore_copy,
      discard_copy, discard_copies, enforce_isolation, set_code_policy, remove_policy,
@@ -102,6 +103,11 @@ example(Name, _, _) when Name =:= create_sandbox; Name =:= ensure_sandbox ->
     {{quorate, Name, [Name, ct_counter:spec()]}, exists(Name)};
 example(replicate_state = Id, Node, _) ->
     {{state_replicator, Id, [Id, counter(Node, Id), 7, #{seq => 9}]}, state(Id)};
+example(acquire_lock = Id, _, _) ->
+    {{quorum_manager, Id, [Id]}, fun(At) -> ask(At, state_replicator, replicate_state, [Id, 7]) =:=
+                                               {error, {badarg, needs_epoch}} end};
+example(replicate_unowned = Id, _, _) ->
+    {{state_replicator, replicate_state, [Id, 7]}, state(Id)};
 example(delete_state = Id, Node, _) ->
     {{state_replicator, Id, [Id, counter(Node, Id)]}, state(Id)};
 example(write_chain = Key, Node, _) ->

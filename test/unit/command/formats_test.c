@@ -117,6 +117,7 @@ static void commands_of_locks(void **state)
                   .rf = 3,
                   .is_acquisition = 1}},
         {COMMAND_UNLOCK, .id = text("s"), .epoch = 2, .lock.is_lost = 1},
+        {COMMAND_RESUME_LOCKS, .epoch = 3},
     };
     struct buf *out = &((struct fixture *)*state)->trace;
 
@@ -125,7 +126,8 @@ static void commands_of_locks(void **state)
     }
     assert_hex(out, "0000001a5d0000000173000003e8000000016a0301"
                     "010000000000000009"
-                    "0000000f5e0000000173000000000000000201");
+                    "0000000f5e0000000173000000000000000201"
+                    "000000095f0000000000000003");
 }
 
 /* Of a successor that serves while it adopts. */

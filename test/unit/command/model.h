@@ -656,6 +656,7 @@ static inline int model_apply(struct model *m, uint64_t index,
     case COMMAND_OPEN_SESSION:
     case COMMAND_RECOVER:
     case COMMAND_RESUME:
+    case COMMAND_RESUME_LOCKS:
     case COMMAND_KEEP:
     case COMMAND_DISCARD:
     case COMMAND_DISCARD_ALL:

@@ -115,6 +115,33 @@ static void acknowledged_state_that_was_lost(void **state_)
     assert_int_equal(world->found[0].second.offset, seal);
 }
 
+static void two_locks(struct world *world)
+{
+    file(world, M1, "m1", "host1");
+    applied(world, JOURNAL_IMPORTED, JOURNAL_CAUSE_NONE, 5, 5);
+    state(world, JOURNAL_ACKNOWLEDGED, 5, 4);
+    applied(world, JOURNAL_IMPORTED, JOURNAL_CAUSE_NONE, 9, 9);
+}
+
+static void state_of_a_lock_that_was_lost(void **state_)
+{
+    struct world *world = *state_;
+
+    two_locks(world);
+    sealed(world, 9, 5, 3);
+    expect(world, PROOF_VIOLATION, "state",
+           "the next owner found less than what was acknowledged");
+}
+
+static void lock_that_was_deleted_in_between(void **state_)
+{
+    struct world *world = *state_;
+
+    two_locks(world);
+    sealed(world, 9, 0, 0);
+    expect_nothing(world);
+}
+
 /* The one in between wrote nothing. */
 static void acknowledged_state_that_was_lost_later(void **state_)
 {
@@ -449,6 +476,8 @@ int main(void)
     cmocka_unit_test_setup_teardown(name, world_setup, world_teardown)
     const struct CMUnitTest tests[] = {
         TEST(writes_of_each_owner_in_its_time),
+        TEST(state_of_a_lock_that_was_lost),
+        TEST(lock_that_was_deleted_in_between),
         TEST(write_below_the_promise),
         TEST(write_below_one_that_was_accepted),
         TEST(promises_are_of_one_replica_until_forgotten),

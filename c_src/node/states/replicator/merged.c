@@ -32,10 +32,13 @@ bool merged_find(const struct node *node, struct request *request,
 
 /* Returns false if the copy was dropped during the read, which is then
  * repeated. A copy always has a value: the atom `undefined` stands for no
- * state. */
+ * state, except for a lock. */
 bool merged_take(struct node *node, struct request *request,
                  struct state_completion *done)
 {
+    const struct sandbox *sandbox =
+        registry_sandbox(&node->machine.registry, request->api.id);
+
     ensure(request->reads_copy);
     request->reads_copy = false;
     if (done->rv == ERR_NOT_FOUND || (done->rv == 0 && done->value.size == 0)) {
@@ -43,7 +46,8 @@ bool merged_take(struct node *node, struct request *request,
         states_repeat_later(node, request);
         return false;
     }
-    if (done->rv == 0 && term_is(done->value, "undefined")) {
+    if (done->rv == 0 && term_is(done->value, "undefined") &&
+        (sandbox == NULL || !sandbox->is_lock)) {
         done->value = bytes_of(NULL, 0);
         done->blob = NULL;
     }

@@ -1,0 +1,81 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% The fixtures of cluster version 8: locks that are held, unlocked and evicted, and states that
+%% were written without an epoch.
+-module(compat_locks).
+-export([on_members/0, in_backup/0, observe/1]).
+-import(compat, [ask/4, on/2, work/1]).
+
+-define(ARGUMENTS, ["--sleeping-max", "0", "--snapshot-log-size", "1MiB"]).
+-define(CALL_MS, 30000).
+
+%% Each kind is in a snapshot, and in the log after it.
+on_members() ->
+    [#{name := Name, dir := Dir} = Member] = compat_write:members([locks], ?ARGUMENTS),
+    Worker = compat:worker("worker", compat_write:settings([Name]), []),
+    Early = fill(Name, <<"early ">>, me),
+    ok = on(Worker, fun() -> compat_write:fill_log(900) end),
+    true = compat:await(snapshot, fun() -> filelib:wildcard("*.snap", Dir) =/= [] end),
+    Late = fill(Name, <<"late ">>, me),
+    137 = compat:kill(Member),
+    ok = compat:kill_node(Worker),
+    compat_write:keep("locks", [Member], [], [{open, members} | Early ++ Late]).
+
+in_backup() ->
+    [#{name := Name, number := Number} = Member] = compat_write:members([locks_origin], ?ARGUMENTS),
+    Facts = fill(Name, <<>>, nobody),
+    Repository = [work("locks_backup")],
+    {0, _} = compat_open:backup("create", Repository, {Name, Number, none}),
+    {0, Json} = compat_open:backup("list", ["-o", "json" | Repository], none),
+    {ok, #{backups := [#{name := Backup}]}} = compat_json:decode(Json),
+    #{cluster := Cluster} = ask(Name, cluster_merger, look, []),
+    137 = compat:kill(Member),
+    compat_write:keep_files("locks_backup", [{'locks_backup@127.0.0.1', "new"}], ["locks_backup"],
+                            [{open, {repository, "locks_backup", none}},
+                             {cluster, binary_to_list(Cluster)}, {backups, [Backup]} | Facts]).
+
+%% On a worker: the state of an id, and who may write it.
+observe(Id) ->
+    case call(state_replicator, recover_state, [Id]) of
+        {ok, State, _} -> writer(Id, State, call(state_replicator, replicate_state, [Id, State]));
+        Error -> Error
+    end.
+
+writer(_, State, {ok, _}) ->
+    {State, anybody};
+writer(Id, State, {error, {badarg, needs_epoch}}) ->
+    case call(quorum_manager, acquire_lock, [Id]) of
+        {ok, #{state := State}} -> {State, next_holder};
+        {error, {locked, #{holder := Holder}}} -> {State, {held_by, Holder}};
+        Other -> Other
+    end;
+writer(_, _, Error) ->
+    Error.
+
+call(Module, Function, Args) -> quorate_call:once(Module, Function, Args, ?CALL_MS).
+
+%% `Holder': of the held lock, once the fixture is open.
+fill(Name, Prefix, Holder) ->
+    [Held, Released, Unowned] = [<<Prefix/binary, Kind/binary>>
+                                 || Kind <- [<<"held">>, <<"released">>, <<"unowned">>]],
+    true = compat:await(written, fun() ->
+        case ask(Name, state_replicator, replicate_state, [Unowned, #{n => 1}]) of
+            {ok, _} -> true;
+            Other -> Other
+        end
+    end),
+    ok = ask(Name, quorum_manager, release_lock, [Released, hold(Name, Released, #{n => 2})]),
+    _ = hold(Name, Held, #{n => 3}),
+    true = compat:await(evicted, fun() ->
+        #{locks := All, locks_held := Count, locks_evicted := Evicted} =
+            ask(Name, quorate, status, []),
+        All =:= Count + Evicted
+    end),
+    [{call, ?MODULE, observe, [Id], Expected}
+     || {Id, Expected} <- [{Held, {#{n => 3}, {held_by, Holder}}},
+                           {Released, {#{n => 2}, next_holder}}, {Unowned, {#{n => 1}, anybody}}]].
+
+hold(Name, Id, State) ->
+    {ok, #{epoch := Epoch}} =
+        ask(Name, quorum_manager, acquire_lock, [Id, #{ttl => 60000, holder => me}]),
+    {ok, _} = ask(Name, state_replicator, replicate_state, [Id, Epoch, State, #{seq => 1}]),
+    Epoch.

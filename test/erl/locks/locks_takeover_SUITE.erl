@@ -1,0 +1,114 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% Locks with their states in PostgreSQL, and takeovers (`postgres_failover').
+-module(locks_takeover_SUITE).
+-include_lib("common_test/include/ct.hrl").
+-include_lib("stdlib/include/assert.hrl").
+-include("quorate_test.hrl").
+-compile([export_all, nowarn_export_all]).
+
+-import(ct_stored_locks, [acquire/2, ask/4, held_for_nobody/3, hold/4, locks/3, now_ms/0, put/3,
+                          read/2, release/3, released/3]).
+-import(ct_database, [sql/2]).
+
+-define(LONG_MS, 60000).
+
+suite() -> [{timetrap, {seconds, 120}}].
+
+all() ->
+    [after_a_kill, after_deployments, the_row_knows_before_the_holder, a_renewal_writes_nothing,
+     an_outage_grants_nothing, a_lost_row_is_reported].
+
+init_per_suite(Config) -> ct_database:open(?MODULE, Config).
+
+end_per_suite(Config) -> ct_database:close(Config).
+
+end_per_testcase(_, Config) -> ct_takeover:clean_up(Config).
+
+%% The node dies right after the last acquisition, which has a longer `ttl' than the one before.
+after_a_kill(Config) ->
+    {Node, Old} = start(Config, []),
+    Epochs = ct_stored_locks:fill(Old, "a"),
+    ok = release(Old, <<"longer">>, hold(Old, <<"longer">>, kept, 1000)),
+    {ok, _} = put(Old, <<"acquired">>, kept),
+    %% The answer of a deletion waits until the database has the earlier releases.
+    _ = released(Old, <<"deleted">>, gone),
+    ok = ask(Old, quorate, stop_sandbox, [<<"deleted">>]),
+    [#{epoch := Longer}, #{epoch := Acquired}, #{epoch := New}] =
+        [acquire(Old, Id) || Id <- [<<"longer">>, <<"acquired">>, <<"new">>]],
+    ct_takeover:kill(Config, Node),
+    {_, At} = start(Config, []),
+    Nobody = held_for_nobody(At, <<"longer">>, Longer),
+    ?assertEqual({error, timeout},
+                 locks(At, await_unlock, [<<"longer">>, Nobody, #{timeout => 2000}])),
+    _ = held_for_nobody(At, <<"new">>, New),
+    ?assertEqual({error, not_found}, read(At, <<"deleted">>)),
+    ok = release(At, <<"acquired">>, held_for_nobody(At, <<"acquired">>, Acquired)),
+    ?assertEqual({error, {badarg, needs_epoch}}, put(At, <<"acquired">>, other)),
+    ct_stored_locks:check(At, Epochs).
+
+%% The successor begins at once, so only the lock itself keeps the holder's promised time.
+after_deployments(Config) ->
+    Settings = [{settings, #{sleeping_max => 0}}],
+    {Node, At} = start(Config, Settings),
+    Epochs = ct_stored_locks:fill(At, "a"),
+    Sent = now_ms(),
+    _ = hold(At, <<"short">>, kept, 8000),
+    Next = ct_takeover:deploy(Config, Node, Settings),
+    _ = ct_takeover:deploy(Config, Next, Settings),
+    ?assertMatch(#{state := kept}, acquire(At, <<"short">>)),
+    ?assert(now_ms() - Sent >= 8000),
+    ct_stored_locks:check(At, Epochs).
+
+%% Each acquisition is the entry of the log after the release that the row has.
+the_row_knows_before_the_holder(Config) ->
+    {_, At} = start(Config, []),
+    Status = "SELECT get_byte(entry, 15) FROM quorate.states WHERE id = 'id'",
+    [begin
+         #{epoch := Epoch} = acquire(At, <<"id">>),
+         ?assertEqual(<<"0">>, sql(Config, Status)),
+         ok = release(At, <<"id">>, Epoch),
+         ct_takeover:await_sql(Config, Status, "1")
+     end || _ <- lists:seq(1, 5)].
+
+a_renewal_writes_nothing(Config) ->
+    {_, At} = start(Config, []),
+    Epoch = hold(At, <<"id">>, kept, ?LONG_MS),
+    Revision = fun() -> sql(Config, "SELECT revision FROM quorate.states WHERE id = 'id'") end,
+    Before = Revision(),
+    ?assertNotEqual(<<>>, Before),
+    [begin
+         ok = locks(At, renew_lock, [<<"id">>, Epoch]),
+         {error, {locked, _}} = locks(At, acquire_lock, [<<"id">>])
+     end || _ <- lists:seq(1, 50)],
+    ?assertEqual(Before, Revision()).
+
+%% A successor would know nothing of a lock that was granted now, or of a renewal after its wait.
+an_outage_grants_nothing(Config) ->
+    {_, At} = start(Config, []),
+    _ = released(At, <<"free">>, kept),
+    Epoch = hold(At, <<"held">>, kept, ?LONG_MS),
+    sql(Config, "ALTER ROLE quorate NOLOGIN"),
+    _ = ct_database:disconnect(Config),
+    ?assertMatch({error, _}, locks(At, acquire_lock, [<<"free">>, #{ttl => 1000}])),
+    ?awaitMatch({error, _}, locks(At, renew_lock, [<<"held">>, Epoch])),
+    sql(Config, "ALTER ROLE quorate LOGIN"),
+    ?assertMatch(#{state := kept}, acquire(At, <<"free">>)),
+    ?assertEqual({ok, kept}, read(At, <<"held">>)).
+
+%% Neither this cluster nor its successor gives the lock to a holder that would begin empty.
+a_lost_row_is_reported(Config) ->
+    {Node, At} = start(Config, []),
+    [_ = released(At, Id, kept) || Id <- [<<"asked">>, <<"unasked">>]],
+    sql(Config, "DELETE FROM quorate.states WHERE id IN ('asked', 'unasked')"),
+    ?awaitMatch({error, state_lost}, locks(At, acquire_lock, [<<"asked">>, #{ttl => 1000}])),
+    ct_takeover:await_sql(Config, "SELECT count(*) FROM quorate.states WHERE id = 'unasked'", "1"),
+    _ = ct_takeover:deploy(Config, Node),
+    [begin
+         ?assertEqual({error, state_lost}, locks(At, acquire_lock, [Id])),
+         ok = ask(At, quorate, retry_sandbox, [Id]),
+         ?assertEqual(error, maps:find(state, acquire(At, Id)))
+     end || Id <- [<<"asked">>, <<"unasked">>]].
+
+start(Config, Settings) ->
+    Node = ct_takeover:start(Config, Settings),
+    {Node, ct_stored_locks:await_version(ct_stored_locks:embedded(Node))}.
