@@ -18,18 +18,21 @@ struct seal {
     sealing_done_fn *done;
     uint64_t user;
     uint64_t epoch;
-    struct bytes id; /* after this structure */
+    bool expects_state; /* the log knew of a state when the seal began */
+    struct bytes id;    /* after this structure */
 };
 
-/* Returns whether the store lacks a state that it has acknowledged. */
-static bool is_lost(const struct node *node, const struct sandbox *sandbox,
+/* Returns whether the store lacks a state that it has acknowledged. A seal
+ * that is repeated may miss a first write that its holder sends meanwhile. */
+static bool is_lost(const struct node *node, const struct seal *seal,
+                    const struct sandbox *sandbox,
                     const struct state_completion *done)
 {
     if (done->rv == ERR_STORE) {
         return postgres_has_lost(node, sandbox->id);
     }
-    return done->rv == 0 && !done->has_value && sandbox->has_state &&
-           !sandbox->is_restoring;
+    return done->rv == 0 && !done->has_value && seal->expects_state &&
+           sandbox->has_state && !sandbox->is_restoring;
 }
 
 /* If this command gets lost, the seal before the expiry finds the loss again.
@@ -57,7 +60,7 @@ static void sealed(struct node *node, struct states_task *task,
     }
     if (lock == NULL) {
         result.rv = ERR_STALE_EPOCH;
-    } else if (is_lost(node, lock->sandbox, done)) {
+    } else if (is_lost(node, seal, lock->sandbox, done)) {
         result.rv = ERR_STATE_LOST;
         record_loss(node, lock->sandbox);
     } else if (done->rv == 0) {
@@ -90,6 +93,8 @@ int sealing_start(struct node *node, const struct lock *lock,
                           .done = done,
                           .user = user,
                           .epoch = sandbox->epoch,
+                          .expects_state =
+                              sandbox->has_state && !sandbox->is_restoring,
                           .id = bytes_copy_to(&room, sandbox->id)};
     list_append(&node->locks->seals, &seal->link);
     request.user = (uint64_t)(uintptr_t)&seal->task;

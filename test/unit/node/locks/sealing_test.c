@@ -1,0 +1,82 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * When a seal that finds no state reports a loss. The leader may seal a lock
+ * again while its holder still writes. */
+#include "base/err.h"
+#include "node/locks/internal.h"
+#include "unit/node/fixture.h"
+
+static bool is_done;
+static int seal_rv;
+
+static void note_result(struct node *node, uint64_t user, struct lock *lock,
+                        const struct state_completion *done)
+{
+    (void)node;
+    (void)user;
+    (void)lock;
+    is_done = true;
+    seal_rv = done->rv;
+}
+
+static struct lock *find(const struct fixture *f)
+{
+    return registry_lock(&f->node->machine.registry, bytes_of_string("a"));
+}
+
+static void acquire(struct fixture *f)
+{
+    struct remote *caller = fixture_connect(f, 0, "c@127.0.0.1", 0);
+
+    assert_has(ask(f, caller, "quorum_manager", "acquire_lock",
+                   "[\"a\", #{ttl => 60000}]"),
+               "{ok,");
+}
+
+static void begin_seal(struct fixture *f)
+{
+    is_done = false;
+    assert_ok(sealing_start(f->node, find(f), f->node->now_ms + 60000,
+                            note_result, 0));
+}
+
+/* As SAVED does it. */
+static void note_a_write(const struct fixture *f)
+{
+    find(f)->sandbox->has_state = true;
+}
+
+static void a_state_from_before_the_seal_is_missed(void **state)
+{
+    struct fixture *f = *state;
+
+    acquire(f);
+    note_a_write(f);
+    begin_seal(f);
+    await(f, is_done);
+    assert_int_equal(seal_rv, ERR_STATE_LOST);
+    await(f, find(f) == NULL);
+}
+
+/* The replicas have answered the seal before they got that write. */
+static void a_first_write_during_the_seal_is_no_loss(void **state)
+{
+    struct fixture *f = *state;
+
+    acquire(f);
+    begin_seal(f);
+    note_a_write(f);
+    await(f, is_done);
+    assert_ok(seal_rv);
+}
+
+int main(void)
+{
+#define TEST(name) \
+    cmocka_unit_test_setup_teardown(name, fixture_alone, fixture_close)
+    const struct CMUnitTest tests[] = {
+        TEST(a_state_from_before_the_seal_is_missed),
+        TEST(a_first_write_during_the_seal_is_no_loss),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
