@@ -1,0 +1,110 @@
+#!/bin/bash
+# SPDX-License-Identifier: Apache-2.0
+# Breaks one rule of locks at a time in copies of its source files, and requires that the
+# simulator reports the expected harm within SEEDS (2000) seeds. `make sim-mutations` runs it.
+#   mutations.sh COMPILER LIBRARIES   the command's words before and after the files
+#   ONLY="name name"                  only these
+#   DRY=1                             only checks that each mutation still applies
+set -euo pipefail
+shopt -u patsub_replacement 2>/dev/null || true
+cd "$(dirname "$0")/../../.."
+. test/lib/mutation_choice.sh
+compiler=${1:-}
+libraries=${2:-}
+seeds=${SEEDS:-2000}
+copy=$(mktemp -d)
+trap 'rm -rf "$copy"' EXIT
+failed=0
+
+# file, text, its replacement; and so on. Fails if a text is missing.
+mutate() {
+    local mutant source
+
+    rm -f "$copy"/*.c
+    while [ $# -gt 0 ]; do
+        mutant=$copy/${1//\//_}
+        [ -e "$mutant" ] || cp "c_src/$1" "$mutant"
+        source=$(<"$mutant")
+        [[ $source == *"$2"* ]] || return 1
+        printf '%s\n' "${source/"$2"/"$3"}" >"$mutant"
+        shift 3
+    done
+}
+
+# name, a pattern for the harm, the arguments of mutate
+try() {
+    local output verdict
+
+    if [ -n "${ONLY:-}" ] && [[ " $ONLY " != *" $1 "* ]]; then
+        return
+    fi
+    is_chosen "$1" "c_src/$3" c_src/node/locks/ 'test/sim/locks/.*\.[ch]$' || return 0
+    # shellcheck disable=SC2086
+    if ! mutate "${@:3}"; then
+        verdict="FAILED: it changes nothing"
+    elif [ "${DRY:-}" = 1 ]; then
+        verdict="ok, it applies"
+    elif ! $compiler -w -o "$copy/sim" "$copy"/*.c $libraries; then
+        verdict="FAILED: it doesn't compile"
+    elif output=$(TMPDIR=$copy "$copy/sim" 0 "$seeds" 2>&1); then
+        verdict="FAILED: not found in $seeds seeds"
+    elif [[ $output =~ seed.[0-9]+.fails:.*($2)[^\;]* ]]; then
+        verdict="ok, ${BASH_REMATCH[0]}"
+    else
+        verdict="FAILED: something else goes wrong: $output"
+    fi
+    case $verdict in FAILED*) failed=1 ;; esac
+    echo "mutation $1: $verdict"
+}
+
+overlap='before the time that was promised'
+wrong_state='misses|after the acquisition|not linearizable'
+
+try renewing_without_the_read "$overlap" node/locks/holders.c \
+    $'now_ms);\n    request_read(node, request);' 'now_ms); request_at_read(node, request);'
+try renewing_across_terms "$overlap" node/locks/holders.c \
+    $'!consensus_is_leader(node) ||\n        consensus_term(node) != request->renewal_term' false
+try renewing_after_the_deadline "$overlap" registry/lock_deadlines.c \
+    'now_ms >= deadline_of(deadlines, lock, now_ms)' false
+try forwarding_an_expiry "$overlap" \
+    node/locks/expiry.c 'static void propose_expiry(' '
+        #include <stdlib.h>
+        #include <string.h>
+        static void resubmit(struct node *node, void *arg, const struct command_result *result)
+        {
+            if (result == NULL && !node->is_stopping) consensus_submit(node, arg);
+        }
+        static void *copy_of(const void *data, size_t size)
+        {
+            return memcpy(malloc(size), data, size);
+        }
+        static void propose_expiry(' \
+    node/locks/expiry.c 'if (consensus_propose(node, &command, NULL, NULL)' '
+        struct command *kept = copy_of(&command, sizeof(command));
+        kept->id.data = copy_of(command.id.data, command.id.size);
+        if (consensus_propose(node, &command, resubmit, kept)'
+try no_margin_for_clocks "$overlap" registry/lock_deadlines.c 'ttl_ms * 103' 'ttl_ms * 100'
+try clock_predates_a_pause "$overlap" node/locks/expiry.c 'loop_clock_ms()' 'node->now_ms'
+try new_term_keeps_deadlines "$overlap" registry/lock_deadlines.c \
+    'u64_max(lock->renewed_ms, deadlines->since_ms)' 'lock->renewed_ms'
+try deleting_while_locked "$overlap" command/command_sandboxes.c \
+    'sandbox->status == SANDBOX_LOCKED' false
+try adopting_unlocked "$overlap" command/command_backups.c \
+    'return apply_lock_for_nobody(apply, sandbox);' \
+    'registry_sleep_imported(registry, sandbox); return 0;'
+try granting_during_a_restore "$overlap|$wrong_state|end_restore answers" \
+    command/command_backups.c 'type != COMMAND_LOCK' true \
+    node/locks/taking.c '!sandboxes_refuse_creation(node, request)' true
+try standby_ignores_its_lag 'await_unlock returns' node/locks/waiting.c \
+    'consensus_applied_epoch(node) < api->epoch' false
+
+try answering_before_the_seal "$wrong_state|without its seal" \
+    node/locks/sealing.c '.type = STATE_SEAL,' '.type = STATE_READ, .has_task = true,'
+try omitting_seq "$wrong_state" node/states/replicator/states.c 'api->has_seq ? api->seq : 0' 0
+try accepting_no_seq 'unexpected answer' node/states/replicator/states.c \
+    'if (!request->api.has_seq)' 'if (false)'
+try no_epoch_between_holders "$wrong_state" command/command_locks.c \
+    'lock_option_of(sandbox->options).was_acquired' false
+try repeated_call_gets_a_new_epoch "$wrong_state" node/locks/taking.c '.request = request->id,' ''
+try expiry_leaves_the_seal 'without its seal' node/locks/expiry.c 'expired->is_sealed' true
+exit "$failed"
