@@ -28,6 +28,7 @@ Long series
   make sim        SEEDS random runs of clusters in virtual time, from SEED on;
                   SEED=n alone: that one again, and what of its faults it needs
   make sim-eviction  the same for members that evict sandboxes
+  make sim-locks     the same for whole members, and holders of locks
   make fuzz       every fuzz target for SECS seconds (T=name: one of them)
   make chaos      SECS seconds of everything that goes wrong with five hosts,
                   from SEED; takes root; SHORT=1: some seconds
@@ -37,6 +38,7 @@ Long series
                        FAILOVER=chaos or targets: takeovers through PostgreSQL
   make chaos AGENT=1   the jobs, steps and streams of examples/agent, with faults;
                        also with EVICT=1, STORE=postgres or ISOLATION=1
+  make chaos LOCKS=1   plain nodes that use locks and states, with faults
   make chaos FORM=1    nodes that are started and connected at random, RUNS times
                        (100); SEED=n alone: that one again
   make soak       SECS seconds or MESSAGES messages at full speed; memory stays
@@ -46,6 +48,7 @@ Whether the tests detect mutations (injected bugs)
   make unit-mutations    unit tests: the state store and reads
   make erl-mutations     the suites: name cache, merges, checkpoints
   make chaos-mutations   `make chaos`: subscriptions, the outbox, long jobs
+  make locks-chaos-mutations  `make chaos LOCKS=1`: deadlines and seals
   make deploy-mutations  `make chaos DEPLOY=1`: leaving and joining
 
 Measuring
@@ -150,7 +153,18 @@ EVICTION_INPUTS := $(EVICTION_OBJECTS) $B/test/lib/system/no_sync.o
 $B/sim/eviction: $(EVICTION_INPUTS) $B/libquorate_shell.a $B/libquorate_core.a $B/link
 	@mkdir -p $(@D)
 	$(call link,$(UNIT_LDFLAGS) -z muldefs)
+# The same holds for these (test/sim/locks/world.h).
+LOCKS_OBJECTS := $(call objects,$(wildcard test/sim/locks/*.c))
+LOCKS_INPUTS := $(LOCKS_OBJECTS) $(call objects,test/sim/linear.c test/lib/signals.c \
+    test/lib/system/no_sync.c test/unit/node/terms.c)
+$B/sim/locks: $(LOCKS_INPUTS) $B/libquorate_shell.a $B/libquorate_core.a $B/link
+	@mkdir -p $(@D)
+	$(call link,$(UNIT_LDFLAGS) -z muldefs,-lcmocka)
+# The words before and after a mutant's source that link it, in place of its object, with $1.
+link_mutant = '$(CC) $(CPPFLAGS) $(CFLAGS) -fno-lto $(LDFLAGS) $(UNIT_LDFLAGS) -z muldefs $1' \
+    '$B/libquorate_shell.a $B/libquorate_core.a $(LLHTTP_ARCHIVE) $(LDLIBS) $2'
 
+.PHONY: sim-locks locks-program locks-mutations locks-chaos-mutations
 .PHONY: sim-eviction eviction-program eviction-mutations raft-mutations
 .PHONY: sim sim-mutations erl-mutations unit-mutations deploy-mutations chaos-mutations
 sim: $B/sim/sim
@@ -159,10 +173,15 @@ eviction-program: $B/sim/eviction
 sim-eviction: $B/sim/eviction
 	$(Q)$B/sim/eviction '$(or $(SEED),0)' '$(SEEDS)'
 eviction-mutations: $B/sim/eviction
-	$(Q)test/sim/eviction/mutations.sh \
-	    '$(CC) $(CPPFLAGS) $(CFLAGS) -fno-lto $(LDFLAGS) $(UNIT_LDFLAGS) -z muldefs $(EVICTION_INPUTS)' \
-	    '$B/libquorate_shell.a $B/libquorate_core.a $(LLHTTP_ARCHIVE) $(LDLIBS)'
-sim-mutations: raft-mutations eviction-mutations
+	$(Q)test/sim/eviction/mutations.sh $(call link_mutant,$(EVICTION_INPUTS))
+locks-program: $B/sim/locks
+sim-locks: $B/sim/locks
+	$(Q)$B/sim/locks '$(or $(SEED),0)' '$(SEEDS)'
+locks-mutations: $B/sim/locks
+	$(Q)test/sim/locks/mutations.sh $(call link_mutant,$(LOCKS_INPUTS),-lcmocka)
+locks-chaos-mutations: deps-chaos all $B/libquorate_shell.a
+	$(Q)test/chaos/locks/mutations.sh $(call link_mutant,$(MAIN_OBJECT))
+sim-mutations: raft-mutations eviction-mutations locks-mutations
 raft-mutations: deps-unit
 	$(Q)test/sim/mutations.sh '$B/sim'
 erl-mutations: deps-long all erl $B/libquorate_shell.a
@@ -336,6 +355,10 @@ chaos: deps-suites all erl
 else ifeq ($(AGENT),1)
 chaos: all erl deps-chaos
 	$(Q)$(if $(SEED),SEED='$(SEED)') QUORATE_EBIN='$(CURDIR)/$(EBIN)' test/chaos/agent/run
+else ifeq ($(LOCKS),1)
+chaos: all deps-chaos
+	$(Q)$(if $(filter command line environment,$(origin SECS)),SECS='$(SECS)') \
+	    $(if $(SEED),SEED='$(SEED)') test/chaos/locks/run
 else ifeq ($(DEPLOY),1)
 chaos: all erl deps-chaos
 	$(Q)$(if $(SEED),SEED='$(SEED)') QUORATE_EBIN='$(CURDIR)/$(EBIN)' test/chaos/deploy/run
@@ -376,5 +399,5 @@ instructions: all deps-instructions
 	$(Q)test/bench/instructions
 
 -include $(patsubst %.o,%.d,$(filter $B/test/%,$(UNIT_OBJECTS)) $(UNIT_TESTS:%=%.o) \
-    $(SIM_OBJECTS) $(EVICTION_OBJECTS) $(REPLAY_OBJECTS) \
+    $(SIM_OBJECTS) $(EVICTION_OBJECTS) $(LOCKS_OBJECTS) $(REPLAY_OBJECTS) \
     $(call objects,$(wildcard test/fuzz/*.c test/bench/*.c test/lib/peer/*.c)))

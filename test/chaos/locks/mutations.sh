@@ -1,0 +1,49 @@
+#!/bin/bash
+# SPDX-License-Identifier: Apache-2.0
+# Known faults of members, which a short `make chaos LOCKS=1` has to name. They show that its checks
+# can fail; the subtle faults are in test/sim/locks/mutations.sh. See test/lib/mutations.sh.
+#   mutations.sh COMPILER LIBRARIES   the words before and after a C file that link the program
+set -euo pipefail
+cd "$(dirname "$0")/../../.."
+. test/lib/mutations.sh
+
+compiler=${1:-}
+libraries=${2:-}
+
+prepare() {
+    cp -a "$top/c_src" .
+}
+
+has_case() {
+    grep -q -F "{$2, Id," "$top/test/chaos/locks/locks_$1.erl"
+}
+
+files_of() {
+    echo "test/chaos/locks/"
+}
+
+# One run has all checks, so the unchanged program runs only once.
+run_test() {
+    local program=$top/priv/quorate
+
+    if [ -n "$mutant" ]; then
+        program=$copy/quorate
+        # shellcheck disable=SC2086
+        (cd "$top" && $compiler -w -o "$program" "$copy/$mutant" $libraries) || return 1
+    elif [ -f passed ]; then
+        return 0
+    fi
+    SECS=5 SEED=${SEED:-1} QUORATE_PROGRAM=$program TMPDIR=$copy "$top/test/chaos/locks/run" &&
+        touch passed
+}
+
+has_failed() {
+    grep -q "VIOLATION: $2: " log
+}
+
+try early_expiry c_src/registry/lock_deadlines.c 's/ttl_ms \* 103/ttl_ms * 80/' check overlap
+try holder_gets_no_state c_src/node/locks/holders.c 's/done->value.size > 0/false/' \
+    check not_linearizable
+try no_epoch_between_holders c_src/command/command_locks.c \
+    's/lock_option_of(sandbox->options).was_acquired/false/' check not_linearizable
+conclude
