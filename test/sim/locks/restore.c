@@ -14,7 +14,8 @@
 
 enum { BACKUP_SIZE_MAX = 4096, PATIENCE_MS = 3000, ATTEMPTS_MAX = 200 };
 
-/* Sends the arguments until the answer is clear, and requires success. */
+/* Sends the arguments until the answer is clear, and requires success. A member
+ * that hasn't applied the stop yet refuses an export with `in_use`. */
 static struct bytes manage(const char *function, struct buf *arguments)
 {
     struct caller *caller = caller_of(OPERATOR);
@@ -24,7 +25,8 @@ static struct bytes manage(const char *function, struct buf *arguments)
         while (caller->is_waiting) {
             world_tick();
         }
-        if (!caller_is_unclear(caller)) {
+        if (!caller_is_unclear(caller) &&
+            !caller_got(caller, "{error,in_use}")) {
             break;
         }
         world_pass(50);
