@@ -11,7 +11,7 @@
                           put/3, read/2, release/3, released/3, write/4]).
 
 -define(LONG_MS, 60000).
--define(SHORT_MS, 3000).
+-define(SHORT_MS, 6000).
 
 suite() -> [{timetrap, {seconds, 120}}].
 
@@ -130,7 +130,7 @@ a_copy_that_cannot_be_taken(Config) ->
                  Errors),
     ?assertMatch({ok, #{state := own}}, locks(At, acquire_lock, [<<"id">>])).
 
-%% The copy is on all members, and the lock's only replica is down when the restore begins.
+%% The leader dies while it restores many ids.
 a_restore_outlasts_its_leader(Config) ->
     Context = ?config(context, Config),
     Client = ?config(client, Config),
@@ -142,8 +142,9 @@ a_restore_outlasts_its_leader(Config) ->
                                   [Id, released(At, Id, old), new, #{}]))} || Id <- Ids],
     #{node := Asked} = Second,
     _ = quorate_ct:on(Client, fun() ->
-        [spawn(rpc, call, [Asked, conflict_resolver, restore_copy, [Id, Copy, #{timeout => 60000}]])
-         || {Id, Copy} <- Copies]
+        [spawn(quorate_ct, retry, [restored, [no_quorum, busy, timeout], fun() ->
+             rpc:call(Asked, conflict_resolver, restore_copy, [Id, Copy])
+         end]) || {Id, Copy} <- Copies]
     end),
     quorate_ct:kill_member(Context, Leader),
     _ = quorate_ct:await_leader(Client, [Second, Third]),

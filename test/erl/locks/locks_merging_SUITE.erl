@@ -65,7 +65,8 @@ both_clusters_have_the_id(Config) ->
     _ = Both(<<"g">>, released, sandbox),
     _ = Both(<<"h">>, sandbox, held),
     %% The holder with the longer time counts.
-    _ = {hold(Target, <<"i">>, target, 1000), hold(Source, <<"i">>, source, ?LONG_MS)},
+    _ = ct_stored_locks:acquire(Target, <<"i">>, #{ttl => 1000}),
+    _ = hold(Source, <<"i">>, source, ?LONG_MS),
     #{epoch := Empty} = acquire(Target, <<"j">>),
     ok = release(Target, <<"j">>, Empty),
     _ = released(Source, <<"j">>, source),

@@ -28,7 +28,8 @@ end_per_testcase(_, Config) -> ct_takeover:clean_up(Config).
 after_a_kill(Config) ->
     {Node, Old} = start(Config, []),
     Epochs = ct_stored_locks:fill(Old, "a"),
-    ok = release(Old, <<"longer">>, hold(Old, <<"longer">>, kept, 1000)),
+    #{epoch := Shorter} = ct_stored_locks:acquire(Old, <<"longer">>, #{ttl => 1000}),
+    ok = release(Old, <<"longer">>, Shorter),
     {ok, _} = put(Old, <<"acquired">>, kept),
     %% The answer of a deletion waits until the database has the earlier releases.
     _ = released(Old, <<"deleted">>, gone),
