@@ -143,7 +143,7 @@ static void a_lock_of_the_same_entry_is_fenced(void **state)
 
 /* --- Conflict copies ------------------------------------------------------ */
 
-static struct command restore_of(struct fixture *f, const char *id)
+static struct command given_copy(struct fixture *f, const char *id)
 {
     struct command keep = named(f, COMMAND_KEEP, id);
 
@@ -164,8 +164,8 @@ static void each_restore_has_its_own_epoch(void **state)
     struct command second;
 
     assert_ok(apply(f, lock_of("s", SELF)));
-    first = restore_of(f, "s");
-    second = restore_of(f, "s");
+    first = given_copy(f, "s");
+    second = given_copy(f, "s");
     assert_err(apply(f, first), ERR_IN_USE);
     assert_ok(apply(f, named(f, COMMAND_UNLOCK, "s")));
     assert_ok(apply(f, first));
