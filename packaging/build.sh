@@ -36,10 +36,11 @@ rm -f "$missing"
 rm -rf priv/x86_64 priv/aarch64
 
 if [[ $program == /* ]]; then
+    candidate=$(mktemp -u priv/quorate.XXXXXX)
+    trap 'rm -f "$candidate"' EXIT
     # The keeper of isolated sandboxes is optional.
     for suffix in '' -keeper; do
         if [ -x "$program$suffix" ] && ! cmp -s "$program$suffix" "priv/quorate$suffix"; then
-            candidate=$(mktemp -u priv/quorate.XXXXXX)
             cp "$program$suffix" "$candidate"
             mv "$candidate" "priv/quorate$suffix"
         fi
