@@ -21,7 +21,6 @@ enum {
 };
 
 /* Reasons and other atoms as raw terms. */
-#define SIGNAL_NORMAL       bytes_of("w\6normal", 8)
 #define SIGNAL_NOPROC       bytes_of("w\6noproc", 8)
 #define SIGNAL_KILLED       bytes_of("w\6killed", 8)
 #define SIGNAL_NOCONNECTION bytes_of("w\14noconnection", 14)

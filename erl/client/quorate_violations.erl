@@ -8,7 +8,7 @@
 -module(quorate_violations).
 -behaviour(gen_server).
 
--export([start_link/0, report/4, list/1, escape/1]).
+-export([start_link/0, report/4, list/1]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2, terminate/2]).
 
 -export_type([report/0]).
@@ -65,7 +65,7 @@ list(Args) ->
         Answer -> Answer
     end.
 
-%% @doc Returns printable UTF-8 of at most 255 bytes. Other bytes, and the backslash, become
+%% Returns printable UTF-8 of at most 255 bytes. Other bytes, and the backslash, become
 %% `\xNN'. A longer text is cut, and ends with `...'.
 -spec escape(binary()) -> binary().
 escape(Bytes) ->

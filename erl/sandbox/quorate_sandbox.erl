@@ -17,12 +17,11 @@
 %% it.
 -module(quorate_sandbox).
 -behaviour(gen_server).
--compile({no_auto_import, [halt/2]}).
 
 -include("quorate_sandbox.hrl").
 
 -export([start_link/1, start/2, stop/2, hand_over/3, move/3, surrender/3, take_over/2,
-         change/2, change_spec/2, checkpoint/2, hold/4, halt/2, end_if_idle/3, is_durable/2]).
+         change/2, change_spec/2, checkpoint/2, hold/4, end_if_idle/3, is_durable/2]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 
 -import(quorate_sandbox_child, [read/2, start/4, over_budget/3, failed/2, ended/2, finish/2,
@@ -124,12 +123,6 @@ checkpoint(Sandbox, Timeout) ->
 hold(Sandbox, Holder, Purpose, Until) ->
     gen_server:cast(Sandbox, {hold, {self(), Holder}, Purpose, Until}).
 
-%% @doc Kills the sandbox, which keeps its state and the status `{failed, {quorate_halt, Why}}'
-%% until it is retried. A child's exit with `{shutdown, {quorate_halt, Why}}' has the same effect.
--spec halt(pid(), term()) -> ok.
-halt(Sandbox, Why) ->
-    gen_server:cast(Sandbox, {halt, Why}).
-
 %% @doc Returns whether the child is a tree that has been given the option `durable'.
 -spec is_durable(pid(), pos_integer()) -> boolean() | unknown.
 is_durable(Sandbox, Timeout) ->
@@ -211,8 +204,6 @@ handle_cast({change_spec, Spec}, State) ->
     end;
 handle_cast({quorate_early_crashes, Event}, #state{early = Early} = State) ->
     {noreply, State#state{early = quorate_early_crashes:crashed(Event, Early)}};
-handle_cast({halt, Why}, State) ->
-    failed({quorate_halt, Why}, State);
 handle_cast({stop, restore}, State) ->
     stop_gracefully(leave, quorate_deadline:in(?MOVE_MS), restore, State);
 handle_cast({stop, rollback}, State) ->

@@ -4,10 +4,10 @@
 %%
 %% A member accepts both, but an Erlang node has one cookie for each peer. So workers tell each
 %% other the ids of their cookies, and both ends of a pair choose the same cookie by
-%% {@link choose/2}.
+%% `choose/2'.
 -module(quorate_cookies).
 
--export([get/0, set/2, pin/2, proved/2, ids/1, id/1, choose/2, is_weak/1, parse/1, read/1]).
+-export([get/0, set/2, pin/2, proved/2, ids/1, id/1, is_weak/1, parse/1, read/1]).
 
 -export_type([cookies/0, ids/0]).
 
@@ -61,7 +61,7 @@ pin({Cookie, _} = Cookies, Peers) ->
 proved(Node, Controller) ->
     maps:get(Controller, persistent_term:get(?PROVED, #{}), id(erlang:get_cookie(Node))).
 
-%% @doc Returns the cookie for a peer with these ids. The peer gets the same result.
+%% Returns the cookie for a peer with these ids. The peer gets the same result.
 -spec choose(cookies(), ids()) -> atom().
 choose({Cookie, []}, _) ->
     Cookie;

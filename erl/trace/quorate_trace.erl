@@ -6,7 +6,7 @@
 %% if it turns out to be slow or to fail. The settings come from the member.
 -module(quorate_trace).
 
--export([new/0, configure/1, is_on/0, take_counts/0, current/0]).
+-export([new/0, configure/1, take_counts/0, current/0]).
 -export([with/2, adopt/2, request/3, member_call/2, serve/4, event/3]).
 -export([share/1, shared/3, pass_on/2, end_job/0]).
 

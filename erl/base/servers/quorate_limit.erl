@@ -4,7 +4,7 @@
 %% one form.
 -module(quorate_limit).
 
--export([name/1, tenant/1, parse/1, parse_all/1, longest_period/1, warn_of_mistakes/2]).
+-export([name/1, tenant/1, parse_all/1, longest_period/1, warn_of_mistakes/2]).
 -export([parse_stored/1, check_stored/2, period_ms/1]).
 
 -export_type([name/0, tenant/0, limit/0, bounds/0]).

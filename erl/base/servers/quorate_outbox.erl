@@ -12,7 +12,7 @@
 %% isolated server's outbox can be read without trusting them.
 -module(quorate_outbox).
 
--export([new/2, number/1, item/2, find/2, put/3, remove/2, filter/2, map/2, items/1]).
+-export([new/2, number/1, item/2, find/2, put/3, remove/2, map/2, items/1]).
 -export([failed/4, postpone/3, pause/2, changed/3, without_jobs/1, has_message/3]).
 -export([corrected/2, has_job_states/1, is_failing/1, outage_pause/0]).
 -export([pause/3, whole_pause/2, shortened/1, lengthened/1, queued/1, has_job_options/1]).

@@ -10,7 +10,7 @@
 
 -include("../quorate_server_process.hrl").
 
--export([mark/1, mark_if_missed/1, start/2, done/3, fail/2]).
+-export([mark/1, mark_if_missed/1, start/2, done/3]).
 
 -import(quorate_server_outbox, [note/2]).
 

@@ -5,7 +5,7 @@
 %% ignored such rules, and a stored `fresh' that began to act would drop a state.
 -module(quorate_tree_rules).
 
--export([rule/4, id/2, from_init/3, is_adapter/1, mistakes/2, log_missing/1]).
+-export([rule/4, id/2, from_init/3, mistakes/2, log_missing/1]).
 
 -export_type([id/0]).
 

@@ -4,7 +4,7 @@
 %% only be reached from within, so most of this runs in that process, between two of its messages.
 -module(quorate_tree_process).
 
--export([ask/2, send/3, await/2, await/3, attach/2, first/3, list/2, read/3, add_timeouts/3]).
+-export([ask/2, send/3, await/2, await/3, first/3, list/2, read/3, add_timeouts/3]).
 -export([after_start/1, create_tables/1, put_back/3]).
 
 -export_type([first/0, reading/0, table_key/0, answer/0, job/0]).
@@ -72,7 +72,7 @@ await(Aliases, Until, {IsAwaited, Later}) ->
     Answers = maps:merge(InTime, collect(maps:from_keys(Late, timeout), length(Late), Later)),
     [begin true = erlang:demonitor(Alias), map_get(Alias, Answers) end || Alias <- Aliases].
 
-%% @doc Begins to watch a process that has just started, and those below it. It doesn't wait.
+%% Begins to watch a process that has just started, and those below it. It doesn't wait.
 -spec attach(pid(), Wrapper :: pid()) -> ok.
 attach(Pid, Wrapper) ->
     case quorate_tree_otp:is_server(Pid) of
