@@ -33,7 +33,6 @@
 %% A busy server may wait for a held server indirectly, through some other process. So all held
 %% servers get a full turn after this time, and again at doubling intervals.
 -define(STUCK_MS, 100).
--define(AT_A_TIME, 32).
 
 -spec new() -> freeze().
 new() ->
@@ -56,7 +55,10 @@ add(Pids, Until, #freeze{busy = Busy} = Freeze) ->
 %% @doc Asks servers whose suspension is costly, a few at a time. Servers that don't answer make way
 %% for the next. A following {@link add/3} waits for the rest of the answers.
 -spec ask_gradually([pid()], Until :: integer(), freeze()) -> {ok | timeout, freeze()}.
-ask_gradually(Pids, Until, Freeze) -> ask_gradually(Pids, ?AT_A_TIME, Until, Freeze).
+ask_gradually(Pids, Until, Freeze) ->
+    Steps = #{send => fun ask_to_suspend/2, await => fun await_one/2,
+              open => fun(#freeze{busy = Busy}) -> map_size(Busy) end},
+    quorate_gradual:ask(Pids, Steps, Until, Freeze).
 
 %% @doc Gives servers a turn. With `await' it returns when all servers are suspended again, and
 %% any caller may get a reply meanwhile. With `nowait' the turn is just started.
@@ -102,19 +104,13 @@ thaw_held(Freeze) ->
 
 %% Internals
 
-ask_gradually([], _, _, Freeze) ->
-    {ok, Freeze};
-ask_gradually([Pid | Rest], Max, Until, #freeze{busy = Busy} = Freeze) when map_size(Busy) < Max ->
+ask_to_suspend(Pid, #freeze{busy = Busy} = Freeze) ->
     Pid ! suspend(Pid, Freeze),
-    ask_gradually(Rest, Max, Until, Freeze#freeze{busy = Busy#{Pid => true}});
-ask_gradually(Pids, Max, Until, #freeze{ref = Ref} = Freeze) ->
-    case quorate_deadline:left(Until) of
-        0 ->
-            {timeout, Freeze};
-        _ ->
-            receive {{?MODULE, Ref, Pid}, _} -> ask_gradually(Pids, Max, Until, held(Pid, Freeze))
-            after ?STUCK_MS -> ask_gradually(Pids, 2 * Max, Until, Freeze)
-            end
+    Freeze#freeze{busy = Busy#{Pid => true}}.
+
+await_one(Ms, #freeze{ref = Ref} = Freeze) ->
+    receive {{?MODULE, Ref, Pid}, _} -> {ok, held(Pid, Freeze)}
+    after Ms -> timeout
     end.
 
 held(Pid, #freeze{held = Held, busy = Busy} = Freeze) ->

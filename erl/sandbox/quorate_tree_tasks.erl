@@ -18,9 +18,6 @@
 
 -define(ASK_MS, 1000).
 -define(REQUEST, {'$quorate_tree', work, false, ?ASK_MS div 2}). % quorate_tree_client
--define(AT_A_TIME, 32).
-%% Trees that don't answer make way for the next.
--define(SILENCE_MS, 100).
 %% A tree is asked again, since work may stop counting without an exit, as a lasting connection
 %% does. An owed reply and the work of an isolated tree can't be monitored at all.
 -define(AGAIN_MS, 2000).
@@ -39,7 +36,11 @@ trees() ->
 
 %% @doc Returns those of the trees that have work, and have said so in time.
 -spec find([tree()], Until :: integer()) -> [{tree(), work()}].
-find(Trees, Until) -> ask(Trees, ?AT_A_TIME, Until, gen_server:reqids_new()).
+find(Trees, Until) ->
+    Steps = #{send => fun ask/2, await => fun await_one/2,
+              open => fun({_, Requests}) -> gen_server:reqids_size(Requests) end},
+    {_, {Found, Open}} = quorate_gradual:ask(Trees, Steps, Until, {[], gen_server:reqids_new()}),
+    lists:reverse(Found, collect(min(Until, quorate_deadline:in(?ASK_MS)), Open)).
 
 %% @doc From now on this work counts, in place of what the tree's watcher may have had.
 -spec watch({tree(), work()}) -> ok.
@@ -69,19 +70,13 @@ init_watcher({{Id, _}, _} = Found) ->
 
 %% Internals: asking
 
-ask([], _, Until, Requests) ->
-    collect(min(Until, quorate_deadline:in(?ASK_MS)), Requests);
-ask([{_, Wrapper} = Tree | Rest] = Trees, Max, Until, Requests) ->
-    case {quorate_deadline:left(Until), gen_server:reqids_size(Requests) < Max} of
-        {0, _} ->
-            collect(Until, Requests);
-        {_, true} ->
-            ask(Rest, Max, Until, gen_server:send_request(Wrapper, ?REQUEST, Tree, Requests));
-        {_, false} ->
-            case gen_server:wait_response(Requests, ?SILENCE_MS, true) of
-                {Response, Asked, Open} -> found(Response, Asked) ++ ask(Trees, Max, Until, Open);
-                timeout -> ask(Trees, 2 * Max, Until, Requests)
-            end
+ask({_, Wrapper} = Tree, {Found, Requests}) ->
+    {Found, gen_server:send_request(Wrapper, ?REQUEST, Tree, Requests)}.
+
+await_one(Ms, {Found, Requests}) ->
+    case gen_server:wait_response(Requests, Ms, true) of
+        {Response, Asked, Open} -> {ok, {found(Response, Asked) ++ Found, Open}};
+        timeout -> timeout
     end.
 
 collect(Until, Requests) ->
