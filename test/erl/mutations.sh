@@ -251,8 +251,8 @@ try_program() {
 }
 try_program tree_mail_is_dropped waits_read 's/ Message} || Message <- Mail\]/ Message} || Message <- []]/'
 try_program tree_references_are_stale restore 's/maps:merge(New, Refs)/maps:merge(Refs, New)/'
-try_program tree_timers_of_init_stay waits_restore 's/replaced(New, Awaited, History)/replaced(New, [], History)/'
-try_program tree_monitors_end waits_restore 's/erlang:monitor(process, To, \[{tag, Tag}\])/make_ref()/'
+try_program tree_timers_of_init_stay plain_restore 's/replaced(New, Awaited, History)/replaced(New, [], History)/'
+try_program tree_monitors_end resumed 's/erlang:monitor(process, To, \[{tag, Tag}\])/make_ref()/'
 try_program tree_timers_out_of_order waits_read 's/{How, Due + Offset, Ref, Message}/{How, -Due, Ref, Message}/'
 try_program durable_init_comes_back durable_restore 's/<- Ended\],$/<- Ended, Key =:= none],/' durable_moves
 try_program durable_keys_are_lost durable_restore 's/{Present, Values}, Until/{Present, Present}, Until/' durable_moves

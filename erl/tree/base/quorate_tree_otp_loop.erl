@@ -63,8 +63,7 @@ try_loop(Server) ->
 
 read(Server) ->
     _ = sys:get_state(Server, infinity),
-    Ref = erlang:trace_delivered(Server),
-    receive {trace_delivered, _, Ref} -> ok end,
+    ok = quorate_tree_runtime:await_trace(Server),
     receive
         {trace, Server, call, {gen_server, system_get_state, [Arguments]}} ->
             {_, Match} = quorate_tree_otp:loop_pattern(),

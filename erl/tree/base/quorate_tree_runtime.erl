@@ -5,7 +5,7 @@
 -module(quorate_tree_runtime).
 
 -export([spawned/1, is_task_supervisor/0, is_registry/1, callers/1, in_dictionary/2]).
--export([spawned_server/1, hide_registration/3]).
+-export([spawned_server/1, hide_registration/3, await_trace/1]).
 -export([send_interval/3, cancel_timer/2]).
 -export([vm/0, is_resource/1, socket/1, monitor_socket/1, tls_sockets/0, closed_port/0]).
 
@@ -17,6 +17,12 @@
 -define(PORT_MAX, (1 bsl 28 - 1)).
 
 %% Processes
+
+%% @doc Returns once the tracer has received the events that these processes have caused so far.
+-spec await_trace(pid() | all) -> ok.
+await_trace(Traced) ->
+    Ref = erlang:trace_delivered(Traced),
+    receive {trace_delivered, _, Ref} -> ok end.
 
 %% @doc Returns what a process is that was spawned with this call. A `detached' server has a name
 %% and no link, so it can be in use although nothing in the tree leads to it.

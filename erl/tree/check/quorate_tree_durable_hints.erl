@@ -41,13 +41,14 @@ hints(#{type := Type, told := signal}) -> [{work_signaled, [Type]}];
 hints(#{type := Type}) -> [{work_untold, [Type]}].
 
 loops(Entry) ->
-    [{spawned_data, []} || {work, _, _, Packed} <- quorate_tree_waits_stored:items(Entry),
+    Work = quorate_tree_item:only(work, quorate_tree_waits_stored:items(Entry)),
+    [{spawned_data, []} || Packed <- quorate_tree_item:terms(Work),
                            #{type := process} <- [quorate_tree_handles:unpack(Packed, #{})]].
 
 %% A loop continues by its saved timer, whichever step it is in.
 ended_timers(Entry) ->
-    History = quorate_tree_waits_stored:history(Entry),
+    History = quorate_tree_history:of_entry(Entry),
     Awaited = [quorate_tree_init_timers:kind(quorate_tree_handles:unpack(Packed, #{}))
-               || {_, _, _, Packed} <- quorate_tree_waits_stored:items(Entry)],
+               || Packed <- quorate_tree_item:terms(quorate_tree_waits_stored:items(Entry))],
     [{timer_stays_ended, [Kind]} || {timer, Kind} <- maps:keys(maps:get(begun, History, #{})),
                                     not lists:member(Kind, Awaited)].

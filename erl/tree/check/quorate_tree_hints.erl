@@ -92,7 +92,7 @@ leaves(Leaf) -> [Leaf].
 
 parts(Entry) ->
     quorate_tree_value:parts(Entry)
-        ++ [Term || {_, _, _, Term} <- quorate_tree_waits_stored:items(Entry)].
+        ++ quorate_tree_item:terms(quorate_tree_waits_stored:items(Entry)).
 
 is_monotonic(Time) when is_integer(Time), Time < 0 ->
     lists:any(fun(Unit) -> abs(Time div Unit - erlang:monotonic_time(second)) < ?YEAR_S end,

@@ -66,9 +66,7 @@ stop(Observer) -> ask(stop, Observer).
 %% Internals
 
 ask(Request, Observer) ->
-    Delivered = erlang:trace_delivered(all),
-    receive {trace_delivered, all, Delivered} -> ok end,
-    ok = quorate_tree_collector:catch_up(),
+    ok = quorate_tree_collector:await_events(),
     Alias = erlang:monitor(process, Observer, [{alias, reply_demonitor}]),
     Observer ! {Request, Alias},
     receive

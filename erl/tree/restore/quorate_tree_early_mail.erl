@@ -21,10 +21,11 @@
 overdue({?TAG, _, #{root := #{pending := Items, body := _} = Root}},
         #{durable := true} = Options) ->
     Soon = os:system_time(millisecond) + ?ROUNDED_MS,
-    Due = [{How, Packed} || {How, At, _, Packed} <- Items,
-                            How =:= mail orelse (?IS_TIMER(How) andalso At =< Soon)],
+    Due = [{How, quorate_tree_item:term(Item)}
+           || Item <- Items, How <- [quorate_tree_item:how(Item)],
+              How =:= mail orelse (?IS_TIMER(How) andalso quorate_tree_item:due(Item) =< Soon)],
     case Due =/= [] andalso is_restored(Root, Options) andalso is_plain(Root) of
-        true -> deadlines(Due, quorate_tree_waits_stored:history(Root));
+        true -> deadlines(Due, quorate_tree_history:of_entry(Root));
         false -> []
     end;
 overdue(_, _) ->

@@ -34,14 +34,16 @@ set_aside({?TAG, _, #{root := Root} = Stored} = Value, Origin) ->
 cutoff(Origin) -> maps:get(timers_held, Origin, 0).
 
 overdue(Cutoff, Entry) ->
-    OfInit = quorate_tree_init_timers:of_init(quorate_tree_waits_stored:history(Entry)),
-    [Item || {_, Due, _, _} = Item <- quorate_tree_waits_stored:items(Entry),
+    OfInit = quorate_tree_init_timers:of_init(quorate_tree_history:of_entry(Entry)),
+    [Item || Item <- quorate_tree_waits_stored:items(Entry), Due <- [quorate_tree_item:due(Item)],
              is_integer(Due), Due =< Cutoff, can_be_held(Item, OfInit)].
 
-can_be_held({How, _, _, _}, _) when How =:= timeout; How =:= interval -> false;
-can_be_held({machine, _, _, Packed}, _) -> element(1, decode(Packed)) =/= timeout;
-can_be_held({_, _, _, Packed}, OfInit) ->
-    not lists:member(quorate_tree_init_timers:kind(decode(Packed)), OfInit).
+can_be_held(Item, OfInit) ->
+    case quorate_tree_item:how(Item) of
+        How when How =:= timeout; How =:= interval -> false;
+        machine -> element(1, quorate_tree_item:decode(Item)) =/= timeout;
+        _ -> not lists:member(quorate_tree_init_timers:kind(quorate_tree_item:decode(Item)), OfInit)
+    end.
 
 hold({Path, #{pending := All} = Entry, Items}, {?TAG, Format, #{aside := Aside} = Stored}) ->
     Held = {Path, held, held_entry(Entry, Items)},
@@ -50,10 +52,7 @@ hold({Path, #{pending := All} = Entry, Items}, {?TAG, Format, #{aside := Aside} 
 
 held_entry(Entry, Items) ->
     Held = (maps:with([module, name, hash], Entry))#{pending => Items},
-    case lists:keymember(machine, 1, Items) of
+    case quorate_tree_item:has(machine, Items) of
         true -> Held#{state_name => quorate_tree_value:state_name(Entry)};
         false -> Held
     end.
-
-decode({Bytes, _}) -> decode(Bytes);
-decode(Bytes) -> quorate_etf:decode(Bytes).

@@ -27,7 +27,7 @@ counterparts(All) ->
     Entries = [Entry || #{format := 3} = Entry <- All],
     Items = lists:flatmap(fun quorate_tree_waits_stored:items/1, Entries),
     Parts = lists:flatmap(fun quorate_tree_value:parts/1, Entries)
-        ++ [Packed || {_, _, _, Packed} <- Items],
+        ++ quorate_tree_item:terms(Items),
     Named = maps:from_list([{Handle, Vm}
                             || Part <- Parts, Names <- [quorate_tree_handles:names_in(Part)],
                                {Handle, {work, Vm}} <- maps:to_list(Names)]),
@@ -118,12 +118,15 @@ log(Module, Reports) ->
 
 %% Internals
 
-work(Items) -> [quorate_tree_handles:unpack(Packed, #{}) || {work, _, _, Packed} <- Items].
+work(Items) ->
+    [quorate_tree_handles:unpack(quorate_tree_item:term(Item), #{})
+     || Item <- quorate_tree_item:only(work, Items)].
 
 renew({Path, message, #{pending := Items} = Signals} = Aside, Tree) ->
     New = maps:from_list([{Ref, make_ref()} || #{monitors := Monitors} <- work(Items),
                                                {Ref, _} <- Monitors]),
-    Rewrite = fun(Entry) -> rewrite(fun(Old) -> maps:get(Old, New, Old) end, Entry) end,
+    Replace = fun(Old) -> maps:get(Old, New, Old) end,
+    Rewrite = fun(Entry) -> quorate_tree_handles:rewrite(Replace, Entry) end,
     case lists:keyfind(Path, 1, quorate_tree_walk:list(Tree)) of
         {_, #proc{pid = Pid, saved = {restore, Entry}}} when map_size(New) > 0 ->
             Put = fun(Proc) when Proc#proc.pid =:= Pid ->
@@ -136,14 +139,6 @@ renew({Path, message, #{pending := Items} = Signals} = Aside, Tree) ->
     end;
 renew(Aside, Tree) ->
     {Aside, Tree}.
-
-rewrite(Replace, Entry) ->
-    Part = fun(Packed) -> quorate_tree_handles:rewrite(Replace, Packed) end,
-    maps:map(fun(body, Body) -> Part(Body);
-                (tables, Tables) -> [{Key, Options, Part(Rows)} || {Key, Options, Rows} <- Tables];
-                (pending, Items) -> [{How, Due, Id, Part(Term)} || {How, Due, Id, Term} <- Items];
-                (_, Other) -> Other
-             end, Entry).
 
 is_awaited(#{monitors := Monitors, is_linked := IsLinked}) -> IsLinked orelse Monitors =/= [].
 

@@ -93,12 +93,12 @@ map_below(Fun, Entry) ->
     Fun(Entry).
 
 shift(Ms, #{pending := Items, at := _} = Entry) ->
-    Later = [case Item of
-                 {How, Due, Id, Term} when is_integer(Due) -> {How, Due + Ms, Id, Term};
-                 _ -> Item
+    Later = [case quorate_tree_item:due(Item) of
+                 none -> Item;
+                 Due -> quorate_tree_item:with_due(Due + Ms, Item)
              end || Item <- Items],
     Shifted = Entry#{pending := Later, at := os:system_time(millisecond)},
-    case lists:any(fun({How, _, _, _}) -> quorate_tree_value:type(How) =:= monitor end, Items) of
+    case lists:any(fun quorate_tree_item:is_monitor/1, Items) of
         true -> Shifted#{is_back => true};
         false -> Shifted
     end;
@@ -107,8 +107,8 @@ shift(_, Entry) ->
 
 %% Such a timeout usually stops an idle server, and would do so in front of the call that wakes it.
 restart_timeout(Now, #{pending := Items} = Entry) ->
-    Entry#{pending := [case Item of
-                           {timeout, _, Ms, Message} -> {timeout, Now + Ms, Ms, Message};
+    Entry#{pending := [case {quorate_tree_item:how(Item), quorate_tree_item:id(Item)} of
+                           {timeout, Ms} -> quorate_tree_item:with_due(Now + Ms, Item);
                            _ -> Item
                        end || Item <- Items]};
 restart_timeout(_, Entry) ->
@@ -124,20 +124,15 @@ without_pids(Value) ->
                  (Other) ->
                       Other
               end,
-    Rewrite = fun(Packed) -> quorate_tree_handles:rewrite(Replace, Packed) end,
-    try map_entries(fun(Entry) -> maps:map(fun(Key, Part) -> part(Rewrite, Key, Part) end, Entry)
-                    end, Value)
+    Rewrite = fun(Entry) -> quorate_tree_handles:rewrite(Replace, without_named_nodes(Entry)) end,
+    try map_entries(Rewrite, Value)
     after ets:delete(Dead)
     end.
 
-part(Rewrite, Key, Packed) when Key =:= body; Key =:= timeouts -> Rewrite(Packed);
-part(Rewrite, start, {Origin, Order, Packed}) -> {Origin, Order, Rewrite(Packed)};
-part(Rewrite, tables, Tables) -> [{Key, Options, Rewrite(Rows)} || {Key, Options, Rows} <- Tables];
-part(Rewrite, pending, Items) ->
-    [{How, Due, Id, Rewrite(Term)} || {How, Due, Id, Term} <- Items, not names_node(How, Term)];
-part(_, _, Other) -> Other.
+without_named_nodes(#{pending := Items} = Entry) ->
+    Entry#{pending := [Item || Item <- Items, not names_node(Item)]};
+without_named_nodes(Entry) ->
+    Entry.
 
-names_node(How, Packed) when How =:= monitor; How =:= first_monitor ->
-    is_tuple(element(1, quorate_tree_handles:unpack(Packed, #{})));
-names_node(_, _) ->
-    false.
+names_node(Item) ->
+    quorate_tree_item:is_monitor(Item) andalso is_tuple(element(1, quorate_tree_item:decode(Item))).

@@ -25,14 +25,15 @@ of_process(#proc{hints = Hints}) ->
     lists:filter(fun applies/1, Hints).
 
 %% @doc Returns the period of a timer that is known to set itself again.
--spec period(quorate_tree_waits_read:item(), quorate_tree_waits_read:reading()) ->
+-spec period(quorate_tree_item:item(), quorate_tree_waits_read:reading()) ->
           #{every => non_neg_integer()}.
-period({interval, _, _, {Bytes, _, _}}, _) ->
-    #{every => element(1, quorate_etf:decode(Bytes))};
-period({_, _, Ref, _}, #{periods := Periods}) when is_map_key(Ref, Periods) ->
-    #{every => map_get(Ref, Periods)};
-period(_, _) ->
-    #{}.
+period(Item, Reading) ->
+    Id = quorate_tree_item:id(Item),
+    case {quorate_tree_item:how(Item), quorate_tree_item:term(Item), Reading} of
+        {interval, {Bytes, _, _}, _} -> #{every => element(1, quorate_etf:decode(Bytes))};
+        {_, _, #{periods := #{Id := Ms}}} -> #{every => Ms};
+        _ -> #{}
+    end.
 
 %% @doc Drops what is false for a durable tree, and tells any other where that option would help.
 -spec for_tree([quorate_tree:problem()], Options :: map()) -> [quorate_tree:problem()].
@@ -133,7 +134,7 @@ reaches_one_node('Elixir.Registry' = Module, Registry) ->
 
 exposed(#proc{reading = #{exposure := Exposure} = Reading, first = First}) ->
     Items = case Reading of #{waits := #{items := All}} -> All; _ -> [] end,
-    Running = [Ref || {_, _, Ref, _} <- Items],
+    Running = lists:map(fun quorate_tree_item:id/1, Items),
     Found = [{own_pid, is_map_key(own_pid, Exposure) andalso not map_get(after_start, First)},
              {own_reference, Running -- maps:get(references, Exposure, []) =/= Running},
              {bypasses_quorate, is_map_key(is_bypassed, Exposure)}],

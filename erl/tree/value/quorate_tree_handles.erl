@@ -70,16 +70,16 @@ format(Packed) ->
         false -> 1
     end.
 
-%% @doc Replaces the handles of a stored term, which keep their names.
--spec rewrite(fun((term()) -> term()), quorate_tree_value:packed()) -> quorate_tree_value:packed().
-rewrite(Replace, {Bytes, Names}) ->
-    Rewrite = fun(Part) ->
-                      term_to_binary(quorate_tree_terms:replace(Replace, quorate_etf:decode(Part)),
-                                     [{minor_version, 2}])
-              end,
-    {Rewrite(Bytes), Rewrite(Names)};
-rewrite(_, Bytes) ->
-    Bytes.
+%% @doc Replaces the handles in the terms of one entry. They keep their names.
+-spec rewrite(fun((term()) -> term()), quorate_tree_value:entry()) -> quorate_tree_value:entry().
+rewrite(Replace, Entry) ->
+    Part = fun(Packed) -> rewrite_packed(Replace, Packed) end,
+    maps:map(fun(Key, Packed) when Key =:= body; Key =:= timeouts -> Part(Packed);
+                (start, {Origin, Order, Packed}) -> {Origin, Order, Part(Packed)};
+                (tables, Tables) -> [{Key, Options, Part(Rows)} || {Key, Options, Rows} <- Tables];
+                (pending, Items) -> [quorate_tree_item:map_term(Part, Item) || Item <- Items];
+                (_, Other) -> Other
+             end, Entry).
 
 -spec new_dead_pid() -> pid().
 new_dead_pid() ->
@@ -133,6 +133,15 @@ add_absent(#tree{absent = Before} = Tree) ->
     Tree#tree{absent = maps:merge(Before, maps:from_list(New))}.
 
 %% Internals
+
+rewrite_packed(Replace, {Bytes, Names}) ->
+    Rewrite = fun(Part) ->
+                      term_to_binary(quorate_tree_terms:replace(Replace, quorate_etf:decode(Part)),
+                                     [{minor_version, 2}])
+              end,
+    {Rewrite(Bytes), Rewrite(Names)};
+rewrite_packed(_, Bytes) ->
+    Bytes.
 
 %% With `keep' nobody is shown them.
 problems(Unnamed, _, {_, #proc{rule = keep}, _}) ->

@@ -122,11 +122,11 @@ hints(Procs, Tree) ->
         Hint <- quorate_tree_advice:of_process(Proc) ++ unlinked(Proc, Tree)].
 
 waits(Types, Procs, Host) ->
-    [maps:merge(wait(Type, Due, message(How, Bytes), Host),
+    [maps:merge(wait(Type, quorate_tree_item:due(Item), message(How, Bytes), Host),
                 (quorate_tree_advice:period(Item, Waits))#{path => Path, module => Module})
      || {Path, #proc{module = Module, reading = #{waits := #{items := Items} = Waits}}} <- Procs,
-        {How, Due, _, {Bytes, _, _}} = Item <- Items, Type <- Types,
-        Type =:= quorate_tree_value:type(How)].
+        Item <- Items, How <- [quorate_tree_item:how(Item)], Type <- Types,
+        Type =:= quorate_tree_value:type(How), {Bytes, _, _} <- [quorate_tree_item:term(Item)]].
 
 members(Procs) ->
     [#{path => Path, module => Module, process => Pid}

@@ -16,8 +16,9 @@ after_exit(_, #proc{saved = {restore, _}}, Entry) ->
     Entry;
 after_exit(How, #proc{first = #{stamps := Stamps}}, #{pending := Items} = Entry) ->
     Now = os:system_time(millisecond) + 10, % saved deadlines are rounded up
-    Due = lists:keysort(2, [Item || {Type, At, _, _} = Item <- Items,
-                                    Type =:= mail orelse At =< Now]),
+    Due = lists:sort(fun(A, B) -> quorate_tree_item:due(A) =< quorate_tree_item:due(B) end,
+                     [Item || Item <- Items, quorate_tree_item:how(Item) =:= mail
+                                                 orelse quorate_tree_item:due(Item) =< Now]),
     case {How, quorate_tree_hook:handling(Stamps)} of
         {_, none} -> Entry;
         {stopped, Last} -> spend(causes(Last, Due, Entry), Now, Entry);
@@ -27,12 +28,12 @@ after_exit(_, _, Entry) ->
     Entry.
 
 %% @doc A durable tree would take a loop of `init' whose timer is set aside for one that has ended.
--spec after_set_aside([quorate_tree_waits_stored:item()], Entry) -> Entry
+-spec after_set_aside([quorate_tree_item:item()], Entry) -> Entry
           when Entry :: quorate_tree_value:entry().
 after_set_aside(Items, Entry) ->
-    Timers = [Item || {How, Due, _, _} = Item <- Items, How =:= mail orelse Due =/= none],
-    case {Timers, history(Entry)} of
-        {[Timer | _], #{begun := _}} -> mark(Timer, Entry);
+    Timers = lists:filter(fun quorate_tree_item:is_message/1, Items),
+    case {Timers, quorate_tree_history:is_durable(quorate_tree_history:of_entry(Entry))} of
+        {[Timer | _], true} -> mark(Timer, Entry);
         _ -> Entry
     end.
 
@@ -40,36 +41,33 @@ after_set_aside(Items, Entry) ->
 
 %% The likeliest comes first. A countdown stops on a later message than the saved one.
 causes({Kind, _} = Last, Items, Entry) ->
-    History = history(Entry),
+    History = quorate_tree_history:of_entry(Entry),
     Prints = [{Item, quorate_tree_init_timers:fingerprint(message(Item))} || Item <- Items],
     [Item || {Item, Print} <- Prints, Print =:= Last]
         ++ [Item || {Item, {Same, _}} <- Prints, Same =:= Kind]
         ++ [Item || Item <- Items, Later <- quorate_tree_init_timers:chain(message(Item), History),
                     erlang:phash2(Later) =:= Kind].
 
-message({machine, _, _, Packed}) -> element(1, decode(Packed));
-message({interval, _, _, Packed}) -> element(2, decode(Packed));
-message({_, _, _, Packed}) -> decode(Packed).
+message(Item) ->
+    case {quorate_tree_item:how(Item), quorate_tree_item:decode(Item)} of
+        {machine, {Type, _}} -> Type;
+        {interval, {_, Tick}} -> Tick;
+        {_, Message} -> Message
+    end.
 
 spend([], Now, Entry) ->
     Entry#{failed_at => Now};
 spend([Item | _], _, #{pending := Items} = Entry) ->
     mark(Item, Entry#{pending := lists:delete(Item, Items)}).
 
-mark({How, _, _, _} = Item, Entry) ->
-    Before = history(Entry),
+mark(Item, Entry) ->
+    Before = quorate_tree_history:of_entry(Entry),
     Hash = quorate_tree_init_timers:hash(message(Item)),
-    History = case How of
-                  _ when is_map_key(begun, Before) ->
+    History = case {quorate_tree_history:is_durable(Before), quorate_tree_item:how(Item)} of
+                  {true, _} ->
                       Before#{spent => [Hash],
                               stopped_on => quorate_tree_init_timers:kind(message(Item))};
-                  timeout -> Before#{timeout => fired};
-                  _ -> Before#{spent => [Hash]} % so the same timer of the new `init' runs
+                  {false, timeout} -> Before#{timeout => fired};
+                  {false, _} -> Before#{spent => [Hash]} % so that timer of the new `init' runs
               end,
-    Entry#{history => term_to_binary(History, [{minor_version, 2}])}.
-
-history(#{history := Bytes}) -> decode(Bytes);
-history(#{}) -> #{}.
-
-decode({Bytes, _}) -> decode(Bytes);
-decode(Bytes) -> quorate_etf:decode(Bytes).
+    quorate_tree_history:put(History, Entry).

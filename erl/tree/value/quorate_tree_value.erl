@@ -40,7 +40,7 @@
           body => packed(), adapter => module(), timeouts => packed(),
           tables => [{quorate_tree_process:table_key(), Options :: [term()], Rows :: packed()}],
           words => non_neg_integer(), format => 2 | 3,
-          at => integer(), pending => [quorate_tree_waits_stored:item()], history => binary(),
+          at => integer(), pending => [quorate_tree_item:item()], history => binary(),
           members => binary(),
           is_partial => true, is_back => true,  % see quorate_tree_waits_stored
           state_name => integer() | none,       % of a machine whose timeouts are held
@@ -203,7 +203,7 @@ target({via, _, Name}) -> Name;
 target({global, Name}) -> Name;
 target(Child) -> Child.
 
-%% @doc Returns what an item of quorate_tree_waits_read is to a user.
+%% @doc Returns what an item is to a user.
 -spec type(How :: atom()) -> mail | timer | timeout | monitor | key | group | work.
 type(How) when How =:= send_after; How =:= start_timer; How =:= interval -> timer;
 type(first_monitor) -> monitor;
@@ -235,7 +235,7 @@ sum_up(none, Sum) ->
     Sum;
 sum_up(Entry, {Words, Format, HasTimeout}) ->
     Sum = {Words + maps:get(words, Entry, 0), max(Format, maps:get(format, Entry, 1)),
-           HasTimeout orelse lists:keymember(timeout, 1, maps:get(pending, Entry, []))},
+           HasTimeout orelse quorate_tree_item:has(timeout, maps:get(pending, Entry, []))},
     case Entry of
         #{children := Children} -> lists:foldl(fun sum_up/2, Sum, maps:values(Children));
         #{} -> Sum
@@ -244,33 +244,46 @@ sum_up(Entry, {Words, Format, HasTimeout}) ->
 %% With a new time the crashes are counted from 0.
 resend({Path, _, #{pending := Items} = Aside}, Root) ->
     Entry = get_entry(Path, Root),
-    Again = [case Item of
-                 {timeout, _, _, Message} -> {mail, none, none, Message};
-                 _ -> Item
-             end || Item <- Items, not doubles_loop(Item, Entry),
-                    not is_outdated(Item, Aside, Entry)],
+    Again = [resent(Item) || Item <- Items, not doubles_loop(Item, Entry),
+                             not is_outdated(Item, Aside, Entry)],
     Changed = Entry#{pending => Again ++ maps:get(pending, Entry, []),
                      at => max(os:system_time(millisecond), maps:get(at, Entry, 0) + 1)},
     put_entry(Path, maps:remove(is_back, Changed), Root).
 
-doubles_loop({interval, _, _, Interval}, #{pending := Items}) ->
-    Hash = fun(Packed) -> quorate_tree_init_timers:hash(element(2, term(Packed, false))) end,
-    lists:member(Hash(Interval), [Hash(Each) || {interval, _, _, Each} <- Items]);
-doubles_loop({_, _, _, Message}, #{history := History, pending := Items}) ->
-    quorate_tree_init_timers:doubles_loop(term(Message, false),
-                                          [term(Each, false) || {_, _, _, Each} <- Items],
-                                          term(History, false));
-doubles_loop(_, _) ->
-    false.
+resent(Item) ->
+    case quorate_tree_item:how(Item) of
+        timeout -> quorate_tree_item:new(mail, none, none, quorate_tree_item:term(Item));
+        _ -> Item
+    end.
+
+doubles_loop(Item, Entry) ->
+    case {quorate_tree_item:how(Item), Entry} of
+        {interval, #{pending := Items}} ->
+            Intervals = quorate_tree_item:only(interval, Items),
+            lists:member(tick_hash(Item), lists:map(fun tick_hash/1, Intervals));
+        {_, #{history := History, pending := Items}} ->
+            quorate_tree_init_timers:doubles_loop(quorate_tree_item:decode(Item),
+                                                  lists:map(fun quorate_tree_item:decode/1, Items),
+                                                  term(History, false));
+        _ ->
+            false
+    end.
+
+tick_hash(Interval) ->
+    {_, Tick} = quorate_tree_item:decode(Interval),
+    quorate_tree_init_timers:hash(Tick).
 
 %% A held timeout must not arrive in another state of its machine, or replace a newer timeout.
-is_outdated({machine, _, _, Packed}, #{state_name := Name}, Entry) ->
-    {Type, _} = term(Packed, false),
-    Running = [term(Each, false) || {machine, _, _, Each} <- maps:get(pending, Entry, [])],
-    lists:keymember(Type, 1, Running)
-        orelse Type =:= state_timeout andalso state_name(Entry) =/= Name;
-is_outdated(_, _, _) ->
-    false.
+is_outdated(Item, Aside, Entry) ->
+    case {quorate_tree_item:how(Item), Aside} of
+        {machine, #{state_name := Name}} ->
+            {Type, _} = quorate_tree_item:decode(Item),
+            Running = quorate_tree_item:only(machine, maps:get(pending, Entry, [])),
+            lists:keymember(Type, 1, lists:map(fun quorate_tree_item:decode/1, Running))
+                orelse Type =:= state_timeout andalso state_name(Entry) =/= Name;
+        _ ->
+            false
+    end.
 
 add_aside(Path, Why, Entry, Aside) ->
     case has_state(Entry) of
@@ -296,7 +309,8 @@ decode(Path, Status, #{module := Module} = Entry, Term) ->
     Body = case Entry of
                #{body := Packed} -> maps:with([state], Term(Packed));
                #{pending := Items} ->
-                   #{messages => [{type(How), Term(Packed)} || {How, _, _, Packed} <- Items]};
+                   #{messages => [{type(quorate_tree_item:how(Item)),
+                                   Term(quorate_tree_item:term(Item))} || Item <- Items]};
                #{} -> #{}
            end,
     Body#{path => Path, module => Module, status => Status,

@@ -6,7 +6,7 @@
 %% ```
 %%   at          the Unix time in ms of the snapshot in which the entry last changed. Without it
 %%               nothing is known of the timers, so those of the new `init' all run
-%%   pending     the items of quorate_tree_waits_read, with encoded references and packed terms
+%%   pending     the items of quorate_tree_item, with encoded references and packed terms
 %%   history     encoded: that of quorate_tree_init_timers, how the last `timeout' has ended, and
 %%               the references of `init' that have `ended'
 %%   members     encoded: the references and pids of further monitors (quorate_tree_members)
@@ -15,19 +15,18 @@
 %% '''
 -module(quorate_tree_waits_stored).
 
--export([add/3, fit/1, set_aside/1, open/4, items/1, history/1, references/1, next_due/1]).
+-export([add/3, fit/1, set_aside/1, open/4, items/1, references/1, next_due/1]).
 
--export_type([item/0, opened/0]).
+-export_type([opened/0, to_restore/0]).
 
 -include("../quorate_tree.hrl").
 -include("../quorate_tree_waits.hrl").
 
--type item() :: {atom(), integer() | none, binary() | integer() | none,
-                 quorate_tree_value:packed()}.
+%% An item with its term and the new handles, and what a crash on it counts as.
+-type to_restore() :: {quorate_tree_item:item(), {quorate_tree_crashes:key(), atom()}}.
 %% `sent' has the hashes of the messages from before the restore, with their senders. `is_whole':
 %% the same code has saved the entry, and nothing was left out.
--type opened() :: #{items := [{quorate_tree_waits_read:item(),
-                               {quorate_tree_crashes:key(), atom()}}],
+-type opened() :: #{items := [to_restore()],
                     history := map(), own := [reference()], hints := [quorate_tree_value:problem()],
                     sent := #{integer() => self | sibling}, is_whole := boolean()}.
 
@@ -80,8 +79,8 @@ set_aside(#tree{wrapper = Wrapper, aside = Aside} = Tree) ->
            end,
     %% The collector sees only the attempts that follow a restore.
     First = [key(Path, Entry, Item) || {Path, _, #{failed_at := Time} = Entry} <- Due,
-                                       {How, _, _, _} = Item <- items(Entry),
-                                       not ?IS_MONITOR(How), order(Item) =< Time],
+                                       Item <- items(Entry),
+                                       not quorate_tree_item:is_monitor(Item), order(Item) =< Time],
     Stored = maps:merge(maps:from_keys(First -- maps:keys(Seen), 1), Tree#tree.crashes),
     Counts = quorate_tree_crashes:add(Stored, Seen),
     Found = maps:from_list([{Pid, {Path, Entry, Items}}
@@ -113,10 +112,11 @@ open({Path, #proc{saved = {restore, #{at := _} = Entry}, module = Module, rule =
                         true -> [];
                         false -> [{outdated_message, []}]
                     end,
-            Parts = quorate_tree_value:parts(Entry) ++ [Packed || {_, _, _, Packed} <- Sorted],
-            History = history(Entry),
+            Parts = quorate_tree_value:parts(Entry) ++ quorate_tree_item:terms(Sorted),
+            History = quorate_tree_history:of_entry(Entry),
             #{items => Items, history => History, hints => Hints,
-              own => [Ref || {{_, _, Ref, _}, _} <- Items, is_reference(Ref)]
+              own => [Ref || {Item, _} <- Items, Ref <- [quorate_tree_item:id(Item)],
+                             is_reference(Ref)]
                      ++ maps:get(ended, History, [])
                      ++ [Ref || Part <- Parts, Ref <- quorate_tree_handles:named(own, Part)],
               sent => Sent,
@@ -128,25 +128,26 @@ open({Path, #proc{saved = {restore, #{at := _} = Entry}, module = Module, rule =
 open(_, _, _, _) ->
     none.
 
--spec items(quorate_tree_value:entry()) -> [item()].
+-spec items(quorate_tree_value:entry()) -> [quorate_tree_item:item()].
 items(Entry) -> maps:get(pending, Entry, []).
 
--spec history(quorate_tree_value:entry()) -> map().
-history(Entry) -> decode(maps:get(history, Entry, #{})).
-
 -spec references(quorate_tree_value:entry()) -> [reference()].
-references(Entry) -> [decode(Id) || {_, _, Id, _} <- items(Entry), is_binary(Id)].
+references(Entry) ->
+    [decode(Id) || Item <- items(Entry), Id <- [quorate_tree_item:id(Item)], is_binary(Id)].
 
 %% @doc Returns when a saved process next has something to do.
 -spec next_due(quorate_tree_value:entry()) -> UnixMs :: pos_integer() | never.
 next_due(Entry) ->
-    lists:min([never | [max(1, order(Item)) || {How, Due, _, _} = Item <- items(Entry),
-                                               How =:= mail orelse Due =/= none]]).
+    lists:min([never | [max(1, order(Item)) || Item <- items(Entry),
+                                               quorate_tree_item:is_message(Item)]]).
 
 %% Internals
 
-order({_, none, _, _}) -> 0;
-order({_, Due, _, _}) -> Due.
+order(Item) ->
+    case quorate_tree_item:due(Item) of
+        none -> 0;
+        Due -> Due
+    end.
 
 encode(None) when None =:= #{} -> [];
 encode(Term) when is_map(Term); is_reference(Term) -> term_to_binary(Term, [{minor_version, 2}]);
@@ -192,7 +193,7 @@ without_larger(Max, #proc{saved = #{pending := Items} = Entry, hints = Hints} = 
         [] ->
             Proc;
         Large ->
-            Words = [Each || {_, _, _, Packed} <- Large,
+            Words = [Each || Packed <- quorate_tree_item:terms(Large),
                              {_, _, Each} <- [quorate_tree_terms:encode(
                                                 quorate_tree_handles:unpack(Packed, #{}))]],
             Smaller = Entry#{words := max(0, map_get(words, Entry) - lists:sum(Words))},
@@ -213,6 +214,9 @@ crashing(Path, #{pending := Items} = Entry, Counts) ->
              maps:get(key(Path, Entry, Item), Counts, 0) >= quorate_tree_crashes:limit()].
 
 %% Its members have gone since the backup, which must not delete what was just brought back.
-ending([], #{is_back := true}, {How, _, _, _}) when ?IS_MONITOR(How) -> must_stay;
-ending(_, _, {work, _, _, _}) -> signal;
-ending(_, _, _) -> may_finish.
+ending(Path, Entry, Item) ->
+    case {Path, Entry, quorate_tree_item:how(Item)} of
+        {[], #{is_back := true}, How} when ?IS_MONITOR(How) -> must_stay;
+        {_, _, work} -> signal;
+        _ -> may_finish
+    end.

@@ -104,7 +104,7 @@ work(_) ->
 %% @doc Returns whether a restored process has exited on a signal of interrupted work.
 -spec has_exited_on_signal(quorate_tree:path(), #proc{}, #tree{}) -> boolean().
 has_exited_on_signal(Path, #proc{saved = #{pending := Items, at := At}}, Tree) ->
-    lists:keymember(work, 1, Items)
+    quorate_tree_item:has(work, Items)
         andalso is_map_key(quorate_tree_crashes:signals(Path, At),
                            quorate_tree_collector:crashes(Tree#tree.wrapper));
 has_exited_on_signal(_, _, _) ->

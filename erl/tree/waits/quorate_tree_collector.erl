@@ -90,7 +90,7 @@ take() ->
     receive
         {Alias, Answer} -> Answer
     after ?USUAL_MS ->
-        ok = await_delivery(self()),
+        ok = quorate_tree_runtime:await_trace(self()),
         ok = catch_up(),
         _ = unalias(Alias),
         receive {Alias, Late} -> Late
@@ -109,7 +109,7 @@ catch_up() -> ask(catch_up, ok).
 %% @doc Returns once the collector has handled all events that any process has caused.
 -spec await_events() -> ok.
 await_events() ->
-    ok = await_delivery(all),
+    ok = quorate_tree_runtime:await_trace(all),
     catch_up().
 
 %% @doc Begins quorate_tree_muting for the tree that the calling wrapper is about to start.
@@ -137,7 +137,7 @@ monitors(Pid) -> ask({monitors, Pid}, []).
 %% @doc Returns whether a process has recently exited with `shutdown', other than by an exit signal.
 -spec has_shut_down(pid()) -> boolean().
 has_shut_down(Pid) ->
-    ok = await_delivery(Pid),
+    ok = quorate_tree_runtime:await_trace(Pid),
     ask({has_shut_down, Pid}, false).
 
 -spec start_link() -> gen_server:start_ret().
@@ -244,10 +244,6 @@ terminate(_, #state{trace = Trace, patterns = Patterns}) ->
     quorate_tree_trace:delete(Trace).
 
 %% Internals: in callers
-
-await_delivery(Pid) ->
-    Ref = erlang:trace_delivered(Pid),
-    receive {trace_delivered, _, Ref} -> ok end.
 
 start_and_ask(Request) ->
     case ask(Request, none) of

@@ -31,7 +31,7 @@ prepare(#known{waits = Waits, begun = Begun} = Known) ->
 
 %% @doc Returns the further items, and the waits that are left.
 -spec read(Running, {Links :: [term()], Mail :: [term()]}, #known{}) ->
-          {[quorate_tree_waits_read:item()], Running, [quorate_tree_value:problem()], reading()}
+          {[quorate_tree_item:item()], Running, [quorate_tree_value:problem()], reading()}
               when Running :: [{term(), #wait{}}].
 read(Running, Signals, #known{offset = Offset, interrupted = Interrupted} = Known) ->
     {Work, Hints} = quorate_tree_work:read(Running, Signals, Known),

@@ -91,7 +91,8 @@ without(Handles) ->
 %% @doc Turns the members of an entry, and of those below it, into ordinary items for a restore.
 -spec expand(Entry) -> Entry when Entry :: quorate_tree_value:entry() | none.
 expand(#{members := Bytes, body := Body} = Entry) ->
-    Items = [{monitor, none, encode(Ref), {encode({Pid, 'DOWN'}), encode(#{Pid => outside})}}
+    Items = [quorate_tree_item:new(monitor, none, encode(Ref),
+                                   {encode({Pid, 'DOWN'}), encode(#{Pid => outside})})
              || {Ref, Pid} <- list(Bytes)],
     WithNames = case Body of {_, _} -> Body; _ -> {Body, encode(#{})} end,
     expand(maps:remove(members, Entry#{pending => maps:get(pending, Entry, []) ++ Items,

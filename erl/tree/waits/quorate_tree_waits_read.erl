@@ -8,22 +8,15 @@
 -export([listen/0, sent/0, drop/1, is_own/1, message/2, cancel/2, is_unseeded/0]).
 -export([set_durable/1, is_durable/0]).
 
--export_type([item/0, reading/0]).
+-export_type([reading/0]).
 
 -include("../quorate_tree_waits.hrl").
 
-%% ```
-%%   {mail, none, none, Message}
-%%   {send_after | start_timer, Due, Ref, Message}
-%%   {timeout, Due, Ms, Message}                    of a gen_server
-%%   {machine, Due, none, {Type, Message}}          a timeout of a gen_statem
-%%   {monitor | first_monitor, none, Ref | none, {Target, Tag}}
-%% '''
--type item() :: {atom(), DueUnixMs :: integer() | none, reference() | integer() | none, term()}.
 %% The terms of the items are encoded. `own' has the references that are carried as they are, unless
 %% they belong to an item. `tied' has the processes with a link, or a monitor that isn't carried.
--type reading() :: #{items := [item()], history := map(), own := #{reference() => true},
-                     tied := #{term() => true}, deadlines := #{Type :: term() => integer()},
+-type reading() :: #{items := [quorate_tree_item:item()], history := map(),
+                     own := #{reference() => true}, tied := #{term() => true},
+                     deadlines := #{Type :: term() => integer()},
                      periods => #{reference() => Ms :: integer()},
                      hints := [quorate_tree_value:problem()], atom() => term()}.
 
@@ -157,10 +150,11 @@ read(Mode, FirstMonitors, Timeouts, #known{waits = Seen} = Updated) ->
         ++ [{monitor, none, none, {To, 'DOWN'}} || To <- Untraced -- FirstMonitors]
         ++ Further,
     Reading#{
-      items => [{How, Due, Id, quorate_tree_terms:encode(Term)}
-                || {How, Due, Id, Term} <- Items, Mode =/= unused],
+      items => [quorate_tree_item:map_term(fun quorate_tree_terms:encode/1, Item)
+                || Item <- Items, Mode =/= unused],
       history => history(Known), tied => maps:from_keys(Links ++ Untraced, true),
-      own => maps:from_keys([Ref || {_, _, Ref, _} <- Items, is_reference(Ref)]
+      own => maps:from_keys([Ref || Item <- Items, Ref <- [quorate_tree_item:id(Item)],
+                                    is_reference(Ref)]
                             ++ [Ref || {_, #wait{message = Term}} <- Timers,
                                        Ref <- quorate_tree_events:tokens(Term)]
                             ++ Known#known.dead_monitors ++ Known#known.ended, true),
@@ -198,7 +192,7 @@ with_used(_, [_ | _], [], #{own := Own} = Reading) when map_size(Own) < ?UNCHECK
     ok = keep((get(?KEY))#known{ended = maps:keys(Own)}),
     Reading;
 with_used(Terms, Public, Older, #{items := Items, own := Before} = Reading) ->
-    Found = [Handles || {_, Handles, _} <- Terms ++ [Term || {_, _, _, Term} <- Items]]
+    Found = [Handles || {_, Handles, _} <- Terms ++ quorate_tree_item:terms(Items)]
         ++ [quorate_tree_terms:handles(ets:tab2list(Table)) || Table <- Public],
     Used = [Handle || {Handle, _} <- lists:append(Found)],
     Ended = [Ref || Filter <- Older, Ref <- Used, quorate_tree_ended:is_member(Ref, Filter)],

@@ -84,7 +84,7 @@ is_alike(_, _) ->
 
 without_times(Entry) ->
     {maps:without([at, children, pending], Entry),
-     [case Item of
-          {timeout, _, Ms, Message} -> {Ms, Message};
+     [case quorate_tree_item:how(Item) of
+          timeout -> quorate_tree_item:with_due(none, Item);
           _ -> Item
       end || Item <- quorate_tree_waits_stored:items(Entry)]}.

@@ -111,7 +111,7 @@ drop_saved(Tree, Host) ->
             || #proc{pid = Pid, problems = [], reading = #{waits := #{items := Items}}}
                    <- quorate_tree_walk:procs(Tree),
                Items =/= [] orelse process_info(Pid, message_queue_len) =/= {message_queue_len, 0},
-               Count <- [length([Item || {mail, _, _, _} = Item <- Items])]],
+               Count <- [length(quorate_tree_item:only(mail, Items))]],
     Answers = quorate_tree_process:ask(Jobs, quorate_deadline:in(?DROP_MS)),
     case lists:sum([Late || {ok, Late} <- Answers]) of
         0 ->
