@@ -7,13 +7,14 @@
 -include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
 
--define(LAST_RELEASE, "0.10.0").
+-define(LAST_RELEASE, "0.11.0").
 -define(NAMES, ["anna", "bert", "cleo"]).
 -define(COUNTERS, [<<"counter ", (integer_to_binary(I))/binary>> || I <- lists:seq(1, 12)]).
 -define(SLEEPER, <<"sleeper">>).
 %% Above the size from which a state is stored outside LMDB.
 -define(BIG, binary:copy(<<"0123456789">>, 30000)).
 -define(SAVED, #{save => true, timeout => 30000}).
+-define(TURN, {timer, 3600000, turn}).
 -define(WAIT_MS, 60000).
 
 %% Without volumes, each node starts on an empty disk.
@@ -28,15 +29,17 @@ suite() ->
     [{timetrap, {seconds, 400}}].
 
 all() ->
-    round_trips() ++ [{group, from_0_9_0}, {group, from_0_8_0}, {group, from_0_7_0},
-                      a_hold_outlasts_empty_disks, from_0_3, keep_size_acts_as_stay].
+    round_trips() ++ [{group, Group} || {Group, _, _} <- groups()]
+        ++ [a_hold_outlasts_empty_disks, from_0_3, keep_size_acts_as_stay].
 
-groups() -> [{Group, [], round_trips()} || Group <- [from_0_9_0, from_0_8_0, from_0_7_0]].
+groups() ->
+    [{Group, [], round_trips()} || Group <- [from_0_10_0, from_0_9_0, from_0_8_0, from_0_7_0]].
 
 round_trips() ->
     [with_volumes, without_volumes, two_nodes_with_postgres_failover,
      one_node_with_postgres_failover].
 
+init_per_group(from_0_10_0, Config) -> [{release, "0.10.0"} | Config];
 init_per_group(from_0_9_0, Config) -> [{release, "0.9.0"} | Config];
 init_per_group(from_0_8_0, Config) -> [{release, "0.8.0"} | Config];
 init_per_group(from_0_7_0, Config) -> [{release, "0.7.0"} | Config].
@@ -114,6 +117,7 @@ first_cluster(#plan{names = Names, version = Version} = Plan) ->
          || Id <- ?COUNTERS],
     ok = put_to_sleep(First),
     lists:foreach(fun(Id) -> ok = create_tree(First, Id) end, trees(Plan)),
+    lists:foreach(fun(Id) -> ok = create_room(First, Id) end, rooms(Plan)),
     {Nodes, count(Plan, Nodes, 0)}.
 
 %% Releases with the same cluster version need no hold. A single node can't have one here, because
@@ -228,9 +232,28 @@ fill_and_sleep(Node, Pid) ->
         end
     end).
 
-trees(#plan{release = Release}) when Release =:= ?LAST_RELEASE; Release =:= "0.9.0" ->
+trees(#plan{release = Release})
+  when Release =:= ?LAST_RELEASE; Release =:= "0.10.0"; Release =:= "0.9.0" ->
     [<<"tree 1">>, <<"tree 2">>, <<"tree 3">>];
 trees(#plan{}) -> [].
+
+rooms(#plan{release = ?LAST_RELEASE}) -> [<<"room 1">>, <<"room 2">>, <<"room 3">>];
+rooms(#plan{}) -> [].
+
+%% A durable tree of one server, which waits for a timer that no `init' sets.
+create_room(Node, Id) ->
+    quorate_ct:on(Node, fun() ->
+        {ok, _} = quorate:create_sandbox(Id, ct_waiter:child(Id), #{tree => #{durable => true}}),
+        {ok, ok} = quorate:call(Id, [{keep, turn, ?TURN}], ?WAIT_MS),
+        ok
+    end).
+
+%% Returns how often the room has found its timer running.
+take_turn(Node, Id) ->
+    Call = fun(Request) -> quorate_ct:call(Node, quorate, call, [Id, Request, ?WAIT_MS]) end,
+    {ok, ok} = Call([{cancel, turn}, {keep, turn, ?TURN}]),
+    {ok, Log} = Call(get),
+    length([Each || {canceled, turn, true} = Each <- Log]).
 
 create_tree(Node, Id) ->
     Children = [ct_tally:child(static, 0), ct_tally:group(group, [ct_tally:child(nested, 0)])],
@@ -251,5 +274,6 @@ count(Plan, Nodes, Before) ->
         _ = [?assertEqual({Child, {ok, Count + 1}},
                           {Child, quorate_ct:call(Node, quorate, call, [Child, add, ?SAVED])})
              || Id <- trees(Plan), Child <- [{Id, static}, {Id, nested}, {Id, dynamic}]],
+        _ = [?assertEqual({Id, Count + 1}, {Id, take_turn(Node, Id)}) || Id <- rooms(Plan)],
         Count + 1
     end, Before, Nodes).

@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% Trees with timers, members and the options for them, beside a worker of 0.10.0 or 0.9.0.
+%% Trees with timers, members and the options for them, beside a worker of 0.9.0 or later.
 -module(tree_waits_upgrade_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
@@ -14,15 +14,18 @@
 
 suite() -> [{timetrap, {minutes, 3}}].
 
-all() -> [{group, with_0_10_0}, {group, with_0_9_0}].
+all() -> [{group, with_0_11_0}, {group, with_0_10_0}, {group, with_0_9_0}].
 
 groups() ->
     Both = [options_by_rpc, a_large_tree, requested_patches_keep_their_error,
             held_timers_outlast_the_old_worker],
-    [{with_0_10_0, [], [timers_and_monitors_go_back_and_forth | Both]},
+    [{with_0_11_0, [], [timers_and_monitors_go_back_and_forth,
+                        a_durable_tree_goes_back_and_forth | Both]},
+     {with_0_10_0, [], [timers_and_monitors_go_back_and_forth | Both]},
      {with_0_9_0, [], [what_0_9_0_could_carry_starts_there, any_other_tree_waits,
                        carry_state_lets_it_go_back | Both]}].
 
+init_per_group(with_0_11_0, Config) -> start("0.11.0", Config);
 init_per_group(with_0_10_0, Config) -> start("0.10.0", Config);
 init_per_group(with_0_9_0, Config) -> start("0.9.0", Config).
 
@@ -50,6 +53,21 @@ timers_and_monitors_go_back_and_forth(Config) -> ct_trees:on_node(Config, fun() 
      end || Node <- [?config(old, Config), node()]],
     Carried = [{canceled, x, true}, {demonitored, y, true}],
     ?assertEqual(Carried ++ Carried, state(a))
+end).
+
+%% The saved timer replaces that of `init' in both releases.
+a_durable_tree_goes_back_and_forth(Config) -> ct_trees:on_node(Config, fun() ->
+    Waits = [{keep, x, {timer, ?HOUR, ring}}, {keep, y, {monitor, self()}}],
+    create(child(a, [hd(Waits)], #{}), #{tree => #{durable => true}}),
+    move(node()),
+    ok = call([], [{cancel, x}]),
+    [begin
+         ok = call([], Waits),
+         move(Node),
+         ok = call([], [{cancel, x}, {demonitor, y}])
+     end || Node <- [?config(old, Config), node()]],
+    Carried = [{canceled, x, true}, {demonitored, y, true}],
+    ?assertEqual({[{canceled, x, true} | Carried ++ Carried], []}, {state([]), ct_waits:awaited()})
 end).
 
 %% The time to wake has passed when 0.9.0 runs the root, which must not get a message for it.

@@ -16,13 +16,13 @@ suite() -> [{timetrap, {seconds, 120}}].
 
 all() ->
     [the_same_checks, a_write_waits_behind_a_fence, a_promotion_behind_a_pooler,
-     members_choose_the_path, a_member_of_0_10_0_runs_on_the_schema,
-     a_member_of_0_9_0_runs_on_the_schema].
+     members_choose_the_path, a_member_of_0_11_0_runs_on_the_schema,
+     a_member_of_0_10_0_runs_on_the_schema, a_member_of_0_9_0_runs_on_the_schema].
 
 %% A member creates the schema and its cluster's row, and is then stopped.
 init_per_testcase(Case, Given) ->
     Config = ct_database:open(Case, Given),
-    Node = ct_database:start(Config, "a", []),
+    Node = start(Case, Config),
     _ = ct_database:fill(Node, first),
     ok = ct_database:stop(Node),
     Binding = sql(Config, "SELECT 1, key, owner, generation, system_id, timeline, 0, beat "
@@ -101,6 +101,9 @@ members_choose_the_path(Config) ->
     ?assertEqual(<<"t">>, IsShort(updated, "GRANT CREATE ON SCHEMA quorate TO quorate", [])),
     ?assertEqual(<<"f">>, IsShort(service, "", [{postgres_durability, service}])).
 
+a_member_of_0_11_0_runs_on_the_schema(Config) ->
+    ?assertEqual(<<"t">>, is_short_in("0.11.0", Config)).
+
 a_member_of_0_10_0_runs_on_the_schema(Config) ->
     ?assertEqual(<<"t">>, is_short_in("0.10.0", Config)).
 
@@ -108,6 +111,23 @@ a_member_of_0_9_0_runs_on_the_schema(Config) ->
     ?assertEqual(<<"f">>, is_short_in("0.9.0", Config)).
 
 %% Helpers
+
+start(a_member_of_0_11_0_runs_on_the_schema, Config) -> upgrade_with_a_hold("0.11.0", Config);
+start(a_member_of_0_10_0_runs_on_the_schema, Config) -> upgrade_with_a_hold("0.10.0", Config);
+start(a_member_of_0_9_0_runs_on_the_schema, Config) -> upgrade_with_a_hold("0.9.0", Config);
+start(_, Config) -> ct_database:start(Config, "a", []).
+
+%% The earlier member can return to its directory only if the cluster version hasn't risen.
+upgrade_with_a_hold(Release, Config) ->
+    Dir = ct_database:path(Config, "data"),
+    Program = upgrade_release:path(Release, "priv/quorate"),
+    Node = ct_database:start(Config, "a", [{data_dir, Dir}, {daemon_path, Program}]),
+    _ = ct_database:fill(Node, earlier),
+    ok = ct_database:stop(Node),
+    [Identity] = filelib:wildcard(Dir ++ "/**/identity"),
+    ok = file:write_file(filename:join(filename:dirname(Identity), "hold_version"), <<>>),
+    ok = quorate_ct:call(Node, application, unset_env, [quorate, daemon_path]),
+    ct_nodes:run_application(Node, []).
 
 note_calls(Config) ->
     sql(Config, "UPDATE quorate.states SET birth = 0 WHERE id = 'old';"
