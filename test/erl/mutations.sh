@@ -16,7 +16,7 @@ prepare() {
     cp -a "$top/_build/prod" _build
     [ ! -d "$top/_build/test" ] || cp -a "$top/_build/test" _build
     # The copy has no history from which a suite's earlier release could be built.
-    for release in 0.5 0.6.0 0.10.0; do "$top/test/compat/upgrade/build" $release; done
+    for release in 0.5 0.6.0 0.10.0 0.11.0; do "$top/test/compat/upgrade/build" $release; done
     ln -s "$top"/_build/{c,upgrade} _build
     export QUORATE_PROGRAM=$copy/priv/quorate QUORATE_EBIN=$copy/_build/prod/lib/quorate/ebin
 }
@@ -260,6 +260,11 @@ try_program durable_intervals_end durable_read 's/-> quorate_tree_init_waits:is_
 try_program durable_work_sends_no_down interrupted 's/{Ref, Tag} <- Monitors/&, Tag =:= none/' durable_kills
 try_program durable_work_sends_no_exit interrupted 's/IsLinked andalso TrapsExits/IsLinked andalso not TrapsExits/' durable_kills
 try_program durable_calls_do_not_write changes 's/false -> Wrapper#wrapper{is_acknowledged = false}/false -> Wrapper/' durable_kills
+changes=erl/tree/wrapper/quorate_tree_changes.erl
+try read_trusts_a_failed_write $changes 's/note(Wrapper#wrapper{is_acknowledged = false})/note(Wrapper#wrapper{is_acknowledged = true})/' \
+    tree_read_safety_SUITE after_a_failed_write
+try read_needs_no_lease $changes 's/not quorate_tree_host:has_lease(.*;/Wrapper =:= none;/' \
+    tree_read_safety_SUITE without_a_lease
 try durable_restart_spares_replies "$control" 's/join(Call, Call#call.began,/join(Call, none,/' \
     quorate_tree_control_SUITE random_events
 conclude

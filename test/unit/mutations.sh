@@ -157,5 +157,14 @@ try plan_keeps_old_rows c_src/node/scheduling/rebalancer.c '/^        refresh(no
     node/scheduling/rebalancer_test a_plan_sees_the_moves
 try passing_cpu_counts c_src/placement/cpu_history.c 's/LATEST_PART = 10/LATEST_PART = 1/' \
     placement/replay_test only_a_lasting_difference
+try entries_without_a_directory c_src/node/states/entries/entry_calls.c \
+    's/if (node->is_dir_missing &&/if (false \&\&/' \
+    node/states/transfer_test a_member_without_its_directory_refuses_entries
+try copy_without_a_directory c_src/node/states/standby/transfer.c \
+    's/else if (node->is_dir_missing)/else if (false)/' \
+    node/states/transfer_test a_member_without_its_directory_completes_no_copy
+try returned_disk_stays_behind c_src/node/states/repair/catch_up.c \
+    's/if (up->had_failed_disk && /if (false \&\& /' \
+    node/states/transfer_test a_member_catches_up_when_its_directory_returns
 
 conclude

@@ -1,9 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Copies of records between members, and what keeps them apart from replicas.
  */
+#include "node/states/entries/entries.h"
 #include "node/states/internal.h"
 #include "node/states/standby/standby.h"
 #include "unit/node/fixture.h"
+
+#include <limits.h>
+#include <stdio.h>
 
 enum { PENDING = 12345 };
 
@@ -224,6 +228,96 @@ static void a_replica_that_has_promised_more_catches_up(void **state)
     assert_true(record_at(f, stale).has_version);
 }
 
+/* --- Without the data directory ------------------------------------------- */
+
+/* A directory counts as missing without any one of its files. */
+static void set_missing(struct fixture *f, struct node *node, bool is_missing)
+{
+    char path[PATH_MAX + 64];
+    char away[PATH_MAX + 64];
+
+    (void)snprintf(path, sizeof(path), "%s/state.mdb",
+                   node->settings->data_dir);
+    (void)snprintf(away, sizeof(away), "%s/away", node->settings->data_dir);
+    assert_int_equal(is_missing ? rename(path, away) : rename(away, path), 0);
+    await(f, node->is_dir_missing == is_missing &&
+                 member_disk_has_failed(node->self) == is_missing);
+}
+
+static void entries_answered(struct node *node, struct entry_call *call,
+                             const struct entry_message *answer)
+{
+    (void)node;
+    (void)call;
+    outcome = answer->rv;
+}
+
+/* Sends a request without items from the first member. */
+static int ask_holder(struct fixture *f, const struct node *holder,
+                      struct entry_message request)
+{
+    static struct entry_call call = {.done = entries_answered};
+
+    outcome = PENDING;
+    assert_ok(entry_call_start(f->node, &call, holder->self->id, request));
+    await(f, outcome != PENDING);
+    return outcome;
+}
+
+static void a_member_without_its_directory_refuses_entries(void **state)
+{
+    struct fixture *f = *state;
+    const struct entry_message write = {.kind = ENTRIES_WRITE};
+    struct node *holder;
+
+    (void)given_sandbox(f, "#{}");
+    holder = f->members[2].node;
+    await(f, ask_holder(f, holder, write) == 0);
+    set_missing(f, holder, true);
+    assert_err(ask_holder(f, holder, write), ERR_BUSY);
+    set_missing(f, holder, false);
+    await(f, ask_holder(f, holder, write) == 0);
+}
+
+/* The records are equal by then, so no write of the store can fail. */
+static void a_member_without_its_directory_completes_no_copy(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t epoch = given_sandbox(f, "#{rf => 1}");
+    struct node *replica = find_member(f, true);
+    struct node *other = find_member(f, false);
+
+    assert_ok(submit(replica, promise_of(epoch, 1), true));
+    assert_ok(transfer(f, other, replica->self->id));
+    set_missing(f, other, true);
+    assert_err(transfer(f, other, replica->self->id), ERR_IO);
+    set_missing(f, other, false);
+    assert_ok(transfer(f, other, replica->self->id));
+}
+
+/* Its links stay up, so nothing else tells it that it has missed a write. */
+static void a_member_catches_up_when_its_directory_returns(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t epoch = given_sandbox(f, "#{}");
+    struct state_message write = promise_of(epoch, UINT64_MAX - 1);
+    struct node *stale = f->members[2].node;
+    const struct catch_up *catch_up = &stale->states->catch_up;
+
+    set_missing(f, stale, true);
+    await(f, catch_up->had_failed_disk && !catch_up->is_due &&
+                 !catch_up->is_passing);
+    write.kind = STATE_KIND_WRITE;
+    write.has_version = true;
+    for (size_t i = 0; i < 2; i++) {
+        assert_ok(submit(f->members[i].node, write, true));
+        assert_true(record_at(f, f->members[i].node).has_version);
+    }
+    assert_false(record_at(f, stale).has_version);
+    set_missing(f, stale, false);
+    await(f, record_at(f, stale).has_version);
+}
+
 int main(void)
 {
 #define TEST(name) \
@@ -234,6 +328,9 @@ int main(void)
         TEST(only_a_replica_that_is_not_frozen_promises),
         TEST(the_leader_cancels_a_takeover_without_a_successor),
         TEST(a_replica_that_has_promised_more_catches_up),
+        TEST(a_member_without_its_directory_refuses_entries),
+        TEST(a_member_without_its_directory_completes_no_copy),
+        TEST(a_member_catches_up_when_its_directory_returns),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
