@@ -78,8 +78,7 @@ start_child(Start, IsBack, #state{id = Id, epoch = Epoch, child = Child} = State
 with_origin(Context, IsBack, #state{child = #{start := {quorate_tree, _, _}}} = State) ->
     Origin = maps:merge(State#state.origin,
                         maps:with([timers_held, restored], State#state.options)),
-    Ending = maps:merge(maps:with([restart, is_untyped], State#state.child),
-                        maps:with([deployment], quorate_deployment_table:origin(State#state.id))),
+    Ending = maps:with([restart, is_untyped], State#state.child),
     Context#{origin => Origin#{is_back => IsBack, vm => quorate_start_state:vm(),
                                ending => Ending}};
 with_origin(Context, _, _) ->

@@ -7,8 +7,8 @@
 %% somebody else. So the wrapper adds the key `finished' to the last saved value, and replies after
 %% that write. A start that finds the key runs nothing, and exits as the root did.
 %%
-%% The value of the key is the open deployment under which the root has stopped, or 0. A rollback
-%% of that deployment brings the tree back, as a revert does.
+%% The key goes wherever the state goes, so only a revert or a rollback that drops writes brings the
+%% tree back. Its value is 0, because 0.11.0 takes any other for a deployment that may be undone.
 -module(quorate_tree_ending).
 
 -export([open/2, replies/2]).
@@ -22,7 +22,7 @@
 -dialyzer({no_improper_lists, unread_replies/2}).
 
 %% What the sandbox knows. Under quorate_tree:check/3 there is none.
--type terms() :: #{restart => atom(), is_untyped => true, deployment => pos_integer()}.
+-type terms() :: #{restart => atom(), is_untyped => true}.
 -type fate() :: finished | restarted | unknown | {not_saved, term()}.
 
 -define(WRITE_MS, 15000).
@@ -32,9 +32,8 @@
 %% @doc Returns the value with which the tree starts, unless it has finished.
 -spec open(Stored, #wrapper{}) -> Stored | finished | {error, term()}
               when Stored :: undefined | {ok, term()}.
-open({ok, {?TAG, Format, #{finished := Deployment} = Map}}, #wrapper{ending = Terms} = Wrapper) ->
-    IsBack = maps:get(is_back, Wrapper#wrapper.origin, false)
-        orelse not lists:member(Deployment, [0, maps:get(deployment, Terms, 0)]),
+open({ok, {?TAG, Format, #{finished := _} = Map}}, #wrapper{ending = Terms} = Wrapper) ->
+    IsBack = maps:get(is_back, Wrapper#wrapper.origin, false),
     case IsBack orelse maps:get(restart, Terms, permanent) =:= permanent of
         true -> write({?TAG, Format, maps:remove(finished, Map)}, Wrapper);
         false -> finished
@@ -89,19 +88,10 @@ deletes(_, _) ->
 
 -spec finish(#wrapper{}) -> {fate(), quorate_tree_value:value()}.
 finish(#wrapper{saved = {?TAG, Format, Map} = Value} = Wrapper) ->
-    case write({?TAG, Format, Map#{finished => deployment(Wrapper)}}, Wrapper) of
+    case write({?TAG, Format, Map#{finished => 0}}, Wrapper) of
         {ok, Marked} -> {finished, Marked};
         {error, NotSaved} -> {NotSaved, Value}
     end.
-
-%% An isolated tree can't tell whether its deployment is still open.
-deployment(#wrapper{ending = #{deployment := Number}, host = {worker, Id}}) ->
-    case quorate_deployment_table:open_for(Id) of
-        {ok, Number} -> Number;
-        _ -> 0
-    end;
-deployment(#wrapper{ending = Terms}) ->
-    maps:get(deployment, Terms, 0).
 
 write(Value, #wrapper{host = Host}) ->
     case quorate_tree_host:write(Value, ?WRITE_MS, Host) of

@@ -245,8 +245,8 @@ notice({options, Options}, #wrapper{tree = Tree, host = Host} = Wrapper) ->
     quorate_tree_changes:note(Wrapper#wrapper{options = Changed});
 notice({is_going_to_sleep, Sleeps}, #wrapper{options = Options} = Wrapper) ->
     Wrapper#wrapper{options = Options#{is_going_to_sleep => Sleeps}};
-notice({restart, Restart}, #wrapper{ending = Terms} = Wrapper) ->
-    Wrapper#wrapper{ending = maps:merge(maps:with([deployment], Terms), Restart)};
+notice({restart, Restart}, Wrapper) ->
+    Wrapper#wrapper{ending = Restart};
 notice({root_restored, _}, Wrapper) ->
     Wrapper;
 notice({hook_failed, Why}, Wrapper) ->

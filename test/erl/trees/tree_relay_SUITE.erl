@@ -41,21 +41,21 @@ a_durable_stop_is_final(Config) -> on_node(Config, fun() ->
                      fun(_) -> ok = gen_server:stop(?ROOT) end]]
 end).
 
-%% A revert, the rollback of the deployment, or a specification by which the root restarts.
+%% A revert, or a specification by which the root restarts. In the mark of 0.11.0, the number of a
+%% deployment stands in place of the 0.
 going_back_undoes_the_end(Config) -> on_node(Config, fun() ->
     Start = {ct_plant, start_link, [0]},
     ct_trees:create(Start),
     {ok, 1} = ct_trees:saved([], add),
     {Tag, Format, Map} = element(2, quorate:recover_state(tree)),
-    Read = fun({Deployment, IsBack, Terms}) ->
+    Read = fun({Mark, IsBack, Terms}) ->
         Origin = #{is_back => IsBack, ending => maps:merge(#{restart => transient}, Terms)},
-        Stored = {ok, {Tag, Format, Map#{finished => Deployment}}},
+        Stored = {ok, {Tag, Format, Map#{finished => Mark}}},
         {ok, Pid} = quorate_tree_wrapper:start_link(Start, #{origin => Origin}, Stored, none),
         try gen_server:call(Pid, get, 30000) catch exit:_ -> finished end
     end,
-    ?assertEqual([finished, finished, 1, 1, 1],
-                 lists:map(Read, [{0, false, #{deployment => 7}}, {7, false, #{deployment => 7}},
-                                  {0, true, #{}}, {7, false, #{}},
+    ?assertEqual([finished, finished, 1, 1],
+                 lists:map(Read, [{0, false, #{}}, {7, false, #{}}, {0, true, #{}},
                                   {0, false, #{restart => permanent}}]))
 end).
 
