@@ -42,7 +42,7 @@ call_tree({via, _, _} = Name, Request, Until) ->
         {error, Reason} -> {error, Reason}
     end;
 call_tree(Id, Request, Until) ->
-    deliver(any, Id, Until, Until, fun(Pid, Way) ->
+    deliver_to_tree(Id, Until, fun(Pid, Way) ->
         case quorate_gate:check_tree(Way, Id, Pid, Until) of
             tree -> exchange(Pid, Way, Request(), Until, none);
             Kind -> ok = quorate_gate:leave(Way), not_sent(Kind, quorate_deadline:left(Until))
@@ -54,7 +54,7 @@ call_tree(Id, Request, Until) ->
 -spec with_tree(quorate:id(), fun((Wrapper :: pid()) -> ok), quorate_deadline:deadline()) ->
           {ok, ok} | {error, quorate:reason()}.
 with_tree(Id, Fun, Until) ->
-    deliver(any, Id, Until, Until, fun(Pid, Way) ->
+    deliver_to_tree(Id, Until, fun(Pid, Way) ->
         try quorate_gate:check_relayed(Id, Pid, Until) of
             tree -> {reply, Fun(Pid)};
             Kind -> not_sent(Kind, quorate_deadline:left(Until))
@@ -116,6 +116,13 @@ poll_server(Id, Request, Timeout) ->
     end).
 
 %% Internals
+
+%% The members keep the record of a tree that has ended in a deployment only for a rollback.
+deliver_to_tree(Id, Until, Fun) ->
+    case deliver(any, Id, Until, Until, Fun) of
+        {error, {start_failed, ended_in_deployment}} -> {error, not_found};
+        Result -> Result
+    end.
 
 deliver(Kind, Target, Request, Until) ->
     deliver(Kind, Target, Until, Until, fun(Pid, Way) -> send(Kind, Pid, Way, Request, Until) end).

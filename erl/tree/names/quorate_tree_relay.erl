@@ -388,6 +388,7 @@ timeout(_, Relay) ->
 
 look(Id) ->
     case quorate_client:sandbox(Id, #{timeout => ?FIND_MS}) of
+        {ok, #{status := {failed, ended_in_deployment}}} -> {error, not_found};
         {ok, Sandbox} -> {exists, Sandbox};
         {error, not_found} -> {error, not_found};
         {error, _} -> unknown
