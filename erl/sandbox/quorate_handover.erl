@@ -279,9 +279,18 @@ has_deferred_replies(#handover{purpose = Purpose, until = Until} = Handover) ->
     end.
 
 deferred(#handover{roots = Roots, freeze = Freeze} = Handover) ->
-    Waiting = quorate_callers:waiting(lists:usort(Roots ++ quorate_freeze:pids(Freeze))),
+    Pids = lists:usort(Roots ++ quorate_freeze:pids(Freeze)),
+    Waiting = quorate_callers:waiting([Pid || Pid <- Pids, not is_durable_tree(Pid)]),
     Queued = callers(fun(_) -> true end, Handover),
     [Caller || Caller <- Waiting, not is_map_key(Caller, Queued)].
+
+%% Its owed replies have had their time as work, while it still took calls (quorate_tree_tasks).
+%% Now it is frozen, so another wait would only delay its other callers.
+is_durable_tree(Pid) ->
+    case sandbox_of(Pid) of
+        {ok, Id, _} -> quorate_node_table:flag(Id, is_durable);
+        error -> false
+    end.
 
 %% A deferred reply may depend on a call from a helper process. Calls from outside of sandboxes
 %% stay in the mailboxes, since each of them could be deferred again.
@@ -300,10 +309,12 @@ callers(Select, #handover{freeze = Freeze}) ->
     maps:from_keys([Caller || {_, Kinds} <- quorate_freeze:mail(fun(Kind) -> Kind end, Freeze),
                               {call, Caller} <- Kinds, Select(Caller)], true).
 
-is_in_sandbox(Pid) ->
+is_in_sandbox(Pid) -> sandbox_of(Pid) =/= error.
+
+sandbox_of(Pid) ->
     case info(Pid, [group_leader]) of
-        [{_, Leader}] -> quorate_node_table:context(Leader) =/= error;
-        undefined -> false
+        [{_, Leader}] -> quorate_node_table:context(Leader);
+        undefined -> error
     end.
 
 info(Pid, Items) when is_pid(Pid), node(Pid) =:= node() -> process_info(Pid, Items);

@@ -22,6 +22,7 @@
          next_job = 0 :: non_neg_integer(),        % the first job whose result is new enough for it
          began = 0 :: integer(),                   % the stamp of its delivery
          is_deferred = false :: boolean(),         % its callback has returned without a reply
+         is_owed = false :: boolean(),             % the same for a call that isn't saved
          has_reply = false :: boolean(),           % that reply has come, and its monitor has ended
          is_abandoned = false :: boolean(),        % its caller has stopped waiting
          %% Until then its deferred reply counts as running work.

@@ -133,6 +133,8 @@ event({deferred, Ref}, Now, #control{active = Active, phase = Phase} = State) ->
             Deferred = quorate_tree_request:defer(Call, Now),
             State#control{active = Active#{Ref := Deferred}, phase = group(Running - 1, Done),
                           must_retry = true};
+        #{Ref := #call{is_saved = false} = Call} ->
+            State#control{active = Active#{Ref := quorate_tree_request:defer(Call, Now)}};
         #{} ->
             State
     end;

@@ -15,6 +15,8 @@
 -define(GRACE_MS, 5000).
 %% For a deferred reply whose caller has an unknown timeout.
 -define(DEFERRED_MS, 3600000).
+%% The reply to a plain call that isn't saved counts as work for this long, as in extend/2.
+-define(OWED_MS, 60000).
 %% How long a handover waits for a plain call. It is less than the time of a move.
 -define(DRAIN_MS, 5000).
 %% Many deferred replies follow at once, as from `handle_continue' or a sibling. An older one has
@@ -63,7 +65,12 @@ running_until(#call{until = Until}, _) -> Until.
 
 %% @doc Notes that the callback has returned without a reply.
 -spec defer(#call{}, Now :: time()) -> #call{}.
-defer(Call, Now) -> extend(Call#call{is_deferred = true, awaited = Now + ?PROMPT_MS}, Now).
+defer(#call{is_saved = true} = Call, Now) ->
+    extend(Call#call{is_deferred = true, awaited = Now + ?PROMPT_MS}, Now);
+defer(#call{request = {root, _}} = Call, Now) ->
+    Call#call{is_owed = true, awaited = Now + ?PROMPT_MS, work_until = Now + ?OWED_MS};
+defer(Call, Now) ->
+    Call#call{is_owed = true, awaited = Now + ?PROMPT_MS}.
 
 %% @doc Notes that the sender of a relayed message has stopped waiting, if this is that message.
 -spec abandon(quorate_tree_relay_protocol:mail_id(), Now :: time(), #call{}) -> #call{}.

@@ -4,7 +4,7 @@
 %% without asking any process of the tree.
 -module(quorate_tree_running).
 
--export([list/1, awake/1, watch/3, ended/2, note_exits/2, add_to/2]).
+-export([list/1, has_work/1, awake/1, watch/3, ended/2, note_exits/2, add_to/2]).
 
 -include("../quorate_tree.hrl").
 -include("quorate_tree_wrapper.hrl").
@@ -15,6 +15,15 @@
 %% @doc Only a durable tree waits for more than its tasks.
 -spec list(#wrapper{}) -> [pid() | port() | reference()].
 list(Wrapper) -> lists:usort([Handle || {_, _, Handle} <- by_owner(Wrapper)]).
+
+%% @doc Returns whether a durable tree has to stay awake. A reply that no longer counts as work is
+%% still owed as long as its caller monitors the wrapper.
+-spec has_work(#wrapper{}) -> boolean().
+has_work(Wrapper) ->
+    {_, Watchers} = process_info(self(), monitored_by),
+    list(Wrapper) =/= []
+        orelse lists:any(fun({_, #call{from = {Caller, _}}}) -> lists:member(Caller, Watchers) end,
+                         owed(Wrapper)).
 
 %% @doc Returns the processes of a durable tree whose work keeps it from sleeping.
 -spec awake(#wrapper{}) -> [#{path := quorate_tree:path(), module := module(), reason := work}].
@@ -84,7 +93,7 @@ by_owner(#wrapper{tree = Tree, options = Options, work = Work} = Wrapper) ->
     IsDurable = quorate_tree_spec:is_durable(Options),
     Seen = [{Stamps, Handle} || IsDurable, {Handle, Until, Stamps} <- maps:values(Work),
                                 quorate_deadline:now_ms() < Until]
-        ++ [{Pid, Ref} || {Ref, #call{process = Pid, work_until = Until}} <- deferred(Wrapper),
+        ++ [{Pid, Ref} || {Ref, #call{process = Pid, work_until = Until}} <- owed(Wrapper),
                           quorate_deadline:now_ms() < Until],
     Known = maps:groups_from_list(fun({Owner, _}) -> Owner end, fun({_, Each}) -> Each end, Seen),
     [{Path, Module, Handle}
@@ -113,10 +122,13 @@ unread_sockets(_) ->
 requests(#proc{reading = #{waits := #{requests := Refs}}}) -> Refs;
 requests(_) -> [].
 
-deferred(#wrapper{control = Control, options = #{durable := true}}) ->
-    [Each || {_, #call{is_deferred = true}} = Each
-                 <- maps:to_list(quorate_tree_control:active(Control))];
-deferred(_) ->
+%% A call that isn't saved must not change the snapshot.
+deferred(Wrapper) -> [Each || {_, #call{is_deferred = true}} = Each <- owed(Wrapper)].
+
+owed(#wrapper{control = Control, options = #{durable := true}}) ->
+    [Each || {_, Call} = Each <- maps:to_list(quorate_tree_control:active(Control)),
+             Call#call.is_deferred orelse Call#call.is_owed];
+owed(_) ->
     [].
 
 awaited_until(_, false) -> quorate_deadline:now_ms();
