@@ -15,6 +15,10 @@
 %% For the check of a state, and again for the restart.
 -define(ADOPT_MS, 15000).
 -define(ASK_MS, 1000).
+%% What `durable' implies.
+-define(IMPLIED,
+        [{save_calls, "its replies don't wait for a save unless you pass save_calls"},
+         {wake_for_timers, "its timers don't wake it unless you pass wake_for_timers"}]).
 
 %% @doc Carries out any change of a sandbox.
 -spec change(quorate:any_id(), map(), store()) -> result().
@@ -76,6 +80,7 @@ change(Id, {ok, #{spec := Spec} = Stored}, Changes, Store) ->
         {{ok, Child, Options}, _} ->
             Next = next_spec(Child, Options, Changes, Stored),
             ok = found(replace(Id, Next, Changes, Stored, Store)),
+            ok = found(wake_for_timers(Id, Options, options(Next))),
             quorate_ensured_rules:changed(Id, Spec, Next);
         {error, false} -> Store(maps:remove(tree, Changes));
         {error, _} -> adopt(Id, Stored, Changes, Store)
@@ -117,21 +122,48 @@ replace(Id, Spec, Changes, #{spec := Before} = Stored, Store) ->
             ok = found(write(Spec, Changes, Stored, Store)),
             quorate_tree_durability:await(Id, true);
         {true, false} ->
-            ok = end_durability(Id, Store),
-            change(Id, stored(Id), Changes, Store)
+            ok = end_durability(Id, {options(Before), options(Spec)}, Store),
+            ok = found(change(Id, stored(Id), Changes, Store)),
+            warn_of_ends(Id, options(Before), options(Spec))
+    end.
+
+options(Spec) ->
+    {ok, _, Options} = quorate_tree_spec:unwrap(Spec),
+    Options.
+
+%% A tree stores its time to wake only when it falls asleep.
+wake_for_timers(Id, Before, After) ->
+    case {quorate_tree_spec:wakes_for_timers(Before), quorate_tree_spec:wakes_for_timers(After)} of
+        {false, true} -> quorate_tree_durability:wake_if_timed(Id);
+        _ -> ok
+    end.
+
+warn_of_ends(Id, Before, After) ->
+    case [Text || {Key, Text} <- ?IMPLIED, maps:get(Key, Before, true) =/= false,
+                  not is_map_key(Key, After)] of
+        [] ->
+            ok;
+        Texts ->
+            logger:warning("quorate: tree ~ts is no longer durable, so ~ts",
+                           [quorate_log:text(Id), lists:join(", and ", Texts)])
     end.
 
 %% Only the running tree can convert its state. This comes before the rest of the change, so that a
-%% refusal leaves everything as it was.
-end_durability(Id, Store) ->
-    Set = fun(Value) -> change_options(Id, fun(Old) -> Old#{durable => Value} end, Store) end,
+%% refusal leaves everything as it was. With `save_calls', no call may go unsaved in between.
+end_durability(Id, {Before, After}, Store) ->
+    Keys = [durable, save_calls],
+    Set = fun(Wanted) ->
+                  Update = fun(Old) -> maps:merge(maps:without(Keys, Old), maps:with(Keys, Wanted))
+                           end,
+                  change_options(Id, Update, Store)
+          end,
     _ = running(Id, quorate_deadline:in(?ADOPT_MS)),
-    ok = found(Set(false)),
+    ok = found(Set(After)),
     case quorate_tree_durability:convert(Id) of
         ok ->
             ok;
         Error ->
-            ok = found(Set(true)),
+            ok = found(Set(Before)),
             ok = found(quorate_tree_durability:await(Id, true)),
             throw(Error)
     end.
