@@ -10,8 +10,19 @@ REL_VSN_DIR=$RELEASE_ROOT/releases/$RELEASE_VSN
 for rel in "$REL_VSN_DIR"/*.rel; do
     case $rel in */start_clean.rel | */no_dot_erlang.rel) ;; *) break ;; esac
 done
-RELEASE_NAME=${RELEASE_NAME:-$(basename "$rel" .rel)}
-version=$(tr -d ' \n' <"$rel" | sed -n 's/.*{quorate,"\([^"]*\)".*/\1/p')
+# Installing a relup deletes the .rel file, but lists the release in RELEASES.
+case $rel in
+*/start_clean.rel | */no_dot_erlang.rel | */'*.rel')
+    release=$(tr -d ' \n' <"$RELEASE_ROOT/releases/RELEASES" | sed 's/{release,"/\n/g' |
+        awk -F '"' -v vsn="$RELEASE_VSN" '$3 == vsn')
+    RELEASE_NAME=${RELEASE_NAME:-${release%%\"*}}
+    ;;
+*)
+    release=$(tr -d ' \n' <"$rel")
+    RELEASE_NAME=${RELEASE_NAME:-$(basename "$rel" .rel)}
+    ;;
+esac
+version=$(echo "$release" | sed -n 's/.*{quorate,"\([^"]*\)".*/\1/p')
 priv=$RELEASE_ROOT/lib/quorate-$version/priv
 program=$priv/$(uname -m)/quorate
 [ -x "$program" ] || program=$priv/quorate
@@ -21,10 +32,16 @@ if [ ! -x "$program" ]; then
     exit 69
 fi
 
+# relx writes vm.args from its template when it starts a node. So after a relup, the running node
+# has the file of an earlier version.
+vm_args=$REL_VSN_DIR/vm.args
+# shellcheck disable=SC2012 # only ls sorts by time
+[ -f "$vm_args" ] || vm_args=$(ls -t "$RELEASE_ROOT"/releases/*/vm.args 2>/dev/null | head -n 1)
+
 # Prints the value of a flag in vm.args.
 vm_flag() {
     sed -n "s/^[[:blank:]]*$1[[:blank:]]\{1,\}['\"]\{0,1\}\([^'\"[:space:]]*\).*/\1/p" \
-        "${VMARGS_PATH:-${RELEASE_VM_ARGS:-$REL_VSN_DIR/vm.args}}" 2>/dev/null | head -n 1
+        "${VMARGS_PATH:-${RELEASE_VM_ARGS:-$vm_args}}" 2>/dev/null | head -n 1
 }
 
 if [ -f "$REL_VSN_DIR/env.sh" ]; then
