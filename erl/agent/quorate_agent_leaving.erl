@@ -20,7 +20,9 @@
 -spec hand_over(#state{}) -> #state{}.
 hand_over(#state{leave_until = undefined} = State) ->
     Ms = max(2 * ?TERMINATE_MS, quorate_leaving:left_ms()),
-    State1 = kill_after(Ms, State#state{leave_until = quorate_deadline:in(Ms)}),
+    Leaving = kill_after(Ms, State#state{leave_until = quorate_deadline:in(Ms)}),
+    Slow = [Entry || #{id := Id} = Entry <- entries(Leaving), quorate_slow_starts:is_slow(Id)],
+    State1 = kill(Slow, length(Slow), Leaving),
     case entries(State1) of
         [] ->
             accept_none(State1);

@@ -15,13 +15,13 @@
 %% @doc Stops a sandbox of this epoch or a lower one. One that is moving finishes its move at once.
 -spec stop(quorate:id(), quorate:epoch(), term(), #state{}) -> #state{}.
 stop(Id, Epoch, Reason, #state{table = Table} = State) ->
-    case quorate_sandbox_table:stop(Id, Epoch, Table) of
+    case decide(Id, Epoch, Table) of
         nothing ->
             ok = quorate_node_table:urge_move(Id),
             State;
         {report, Report, Table1} ->
             quorate_agent_reports:report(Report, State#state{table = Table1});
-        {kill, Entry} ->
+        {How, Entry} when How =:= kill; How =:= slow ->
             quorate_agent_ends:kill(Entry, Reason, State);
         {stop, #{sandbox := Sandbox, leader := Leader} = Entry} ->
             ok = quorate_fence:bind(State#state.fence, Leader),
@@ -31,11 +31,13 @@ stop(Id, Epoch, Reason, #state{table = Table} = State) ->
     end.
 
 %% @doc Ends a sandbox that another worker is to have, or that is to sleep (`nowhere'). A sandbox
-%% that is still starting has to run first, and the order is repeated then.
+%% that is still starting has to run first, and the order is repeated then, unless it is slow.
 -spec move(quorate:id(), quorate:epoch(), {node() | undefined | nowhere, quorate_task_wait:cause()},
            #state{}) -> #state{}.
 move(Id, Epoch, {To, Cause}, #state{table = Table} = State) ->
-    case quorate_sandbox_table:stop(Id, Epoch, Table) of
+    case decide(Id, Epoch, Table) of
+        {slow, Entry} when Cause =/= rebalancing ->
+            quorate_agent_ends:kill_late([Entry], State);
         {stop, #{epoch := Present} = Entry} ->
             case begin_move(Id, Cause) of
                 true -> order_move(Entry, To, Cause, State);
@@ -132,6 +134,13 @@ settle_provisional(How, Id, #state{table = Table, lease = Lease} = State) ->
     end.
 
 %% Internals
+
+%% The sandbox of a slow start (quorate_slow_starts) would read no order for minutes.
+decide(Id, Epoch, Table) ->
+    case {quorate_slow_starts:is_slow(Id), quorate_sandbox_table:current(Id, Epoch, Table)} of
+        {true, {ok, #{lingers := false} = Entry}} -> {slow, Entry};
+        _ -> quorate_sandbox_table:stop(Id, Epoch, Table)
+    end.
 
 %% Rebalancing never cuts a job, so it checks for jobs twice. It checks before it flags the sandbox
 %% as moving, because a running job could see that flag through is_stopping/0 and end early for

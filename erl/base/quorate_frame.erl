@@ -37,7 +37,7 @@
                  | {time, quorate_clock:kind(), UnixMs :: integer()}
                  | {tree, changed | crashed | call_failed | root_exited | message_set_aside
                           | {code_change_skipped, binary()}
-                          | {has_work | cannot_save, boolean()}
+                          | {has_work | cannot_save | starts_slowly, boolean()}
                           | {binary(), binary(), binary(), quorate_node_table:wake()}}
                  | {had_outage, quorate:epoch()} | {loading, boolean()}
                  | {jobs, is_stopping | may_begin | was_cut | has_failed}
@@ -157,6 +157,7 @@ is_message({tree, {NotCarried, SetAside, LeftOut, Wake}}, _) ->
 is_message({tree, {code_change_skipped, Text}}, _) -> ?IS_NAME(Text);
 is_message({tree, {has_work, HasWork}}, _) -> is_boolean(HasWork);
 is_message({tree, {cannot_save, IsFailing}}, _) -> is_boolean(IsFailing);
+is_message({tree, {starts_slowly, IsSlow}}, _) -> is_boolean(IsSlow);
 is_message({tree, Event}, _) ->
     lists:member(Event, [crashed, call_failed, root_exited, changed, message_set_aside]);
 is_message({firing, Key}, _) -> is_binary(Key);

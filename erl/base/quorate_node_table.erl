@@ -88,6 +88,7 @@
 -define(SAVED_AT, 11).
 -define(IS_DURABLE, 12).
 -define(HAS_WORK, 13).
+-define(STARTS_SLOWLY, 14).
 -define(ALARM_UNKNOWN, -1).
 -define(ALARM_NEVER, -2).
 
@@ -260,7 +261,7 @@ delete_creator(Id) ->
 %% @doc Adds a sandbox under an epoch. Its writes are numbered from 1.
 -spec add(quorate:id(), quorate:epoch(), pid(), pid()) -> ok.
 add(Id, Epoch, Leader, Sandbox) ->
-    Counters = atomics:new(13, [{signed, true}]),
+    Counters = atomics:new(14, [{signed, true}]),
     _ = [atomics:put(Counters, Index, atomics:get(Old, Index))
          || {_, _, Of, _, Old} <- lookup({id, Id}), Of =:= Leader, Index <- [?TREE, ?IS_DURABLE]],
     true = ets:insert(?TABLE, [{{leader, Leader}, Id, Epoch},
@@ -532,7 +533,7 @@ swap_idle(Id, IsIdle) ->
     end.
 
 %% @doc Sets whether a tree is durable, or whether its final snapshot has found running work.
--spec put_flag(quorate:id(), is_durable | has_work, boolean()) -> ok.
+-spec put_flag(quorate:id(), is_durable | has_work | starts_slowly, boolean()) -> ok.
 put_flag(Id, Flag, IsSet) ->
     case counters(Id) of
         {ok, Counters} when IsSet -> atomics:put(Counters, flag_index(Flag), 1);
@@ -540,7 +541,7 @@ put_flag(Id, Flag, IsSet) ->
         error -> ok
     end.
 
--spec flag(quorate:id(), is_durable | has_work) -> boolean().
+-spec flag(quorate:id(), is_durable | has_work | starts_slowly) -> boolean().
 flag(Id, Flag) ->
     case counters(Id) of
         {ok, Counters} -> atomics:get(Counters, flag_index(Flag)) =:= 1;
@@ -548,7 +549,8 @@ flag(Id, Flag) ->
     end.
 
 flag_index(is_durable) -> ?IS_DURABLE;
-flag_index(has_work) -> ?HAS_WORK.
+flag_index(has_work) -> ?HAS_WORK;
+flag_index(starts_slowly) -> ?STARTS_SLOWLY.
 
 -spec tree(quorate:any_id()) -> tree() | none.
 tree(Id) ->

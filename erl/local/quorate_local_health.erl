@@ -6,13 +6,17 @@
 
 -export([report/0]).
 
+-define(EXAMPLES, 3).
+
 -spec report() -> map().
 report() ->
-    Summary = quorate_server_findings:summary(),
+    Slow = [{Id, <<"the first start has taken over 30 s">>}
+            || Id <- lists:sublist(quorate_slow_starts:list(), ?EXAMPLES)],
+    Summary = (quorate_server_findings:summary())#{sandboxes_starting => {length(Slow), Slow}},
     Notes = [note(Name, Id, Text) || Name <- [trees_not_carried, tree_states_set_aside,
                                               tree_parts_left_out, checkpoints_lose_state,
                                               code_change_skipped, states_not_starting,
-                                              trees_not_durable],
+                                              trees_not_durable, sandboxes_starting],
                                      {Id, Text} <- element(2, maps:get(Name, Summary, {0, []}))],
     #{verdict => ok, member => local, findings => [], more => 0, notes => Notes}.
 
@@ -32,6 +36,11 @@ texts(states_not_starting) ->
     #{meaning => <<"Saved states have failed to start on this worker.">>,
       action => <<"They stay stored.">>,
       advice => <<"The log has the errors. Correct the code that loads them.">>};
+texts(sandboxes_starting) ->
+    #{meaning => <<"The first start of a durable tree is waiting for a busy child.">>,
+      action => <<"It waits for up to 15 minutes. Calls wait, and time out.">>,
+      advice => <<"Move long work from `handle_continue` to a task, on the message of "
+                  "`Quorate.Tree.after_start/1`.">>};
 texts(trees_not_durable) ->
     #{meaning => <<"A tree isn't durable, although its supervisor or `ensure_sandbox` asks for "
                    "that.">>,

@@ -14,6 +14,7 @@
 -type host() :: {worker | inside, quorate:id()} | none.
 -type event() :: crashed | call_failed | root_exited | {code_change_skipped, binary()}
                | changed | message_set_aside | {has_work | cannot_save, boolean()}
+               | {starts_slowly, boolean()}
                | quorate_tree_report:summary().
 
 -spec new(quorate:id()) -> host().
@@ -90,6 +91,8 @@ note(Id, message_set_aside) ->
 note(Id, {cannot_save, IsFailing}) ->
     _ = IsFailing andalso quorate_early_crashes:tell(Id, cannot_save),
     quorate_checkpoint_health:cannot_save(Id, IsFailing);
+note(Id, {starts_slowly, IsSlow}) ->
+    quorate_slow_starts:note(Id, IsSlow);
 note(Id, call_failed) ->
     quorate_deployment_table:count(Id, failed_calls);
 note(Id, {code_change_skipped, Text}) ->

@@ -26,7 +26,7 @@ check(Root, Options) ->
 -spec convert(Root :: pid(), Checkpoint :: term(), #tree{}) -> quorate_tree_value:value().
 convert(Root, Checkpoint, Empty) ->
     {ok, {?TAG, 1, Map} = Nothing} = quorate_tree_value:open(undefined),
-    #tree{root = Proc} = quorate_tree_restore:start(Root, Nothing, Empty),
+    #tree{root = Proc} = quorate_tree_restore:start(Root, Nothing, Empty, usual),
     {?TAG, 1, Map#{root := entry([], Checkpoint, Proc)}}.
 
 %% Internals
