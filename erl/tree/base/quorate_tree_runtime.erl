@@ -5,6 +5,7 @@
 -module(quorate_tree_runtime).
 
 -export([spawned/1, is_task_supervisor/0, is_registry/1, callers/1, in_dictionary/2]).
+-export([living_ancestor/1]).
 -export([spawned_server/1, hide_registration/3, await_trace/1]).
 -export([send_interval/3, cancel_timer/2]).
 -export([vm/0, is_resource/1, socket/1, monitor_socket/1, tls_sockets/0, closed_port/0]).
@@ -15,6 +16,7 @@
 -define(RESOURCE_BIT, (1 bsl 17)).
 %% OTP 25 has 28 bits for the number of a port, and counts up from 0.
 -define(PORT_MAX, (1 bsl 28 - 1)).
+-define(BELOW_ALL_NUMBERS, -1.0e300).
 
 %% Processes
 
@@ -57,14 +59,21 @@ is_registry(Link) ->
         andalso element(1, proc_lib:translate_initial_call(Link)) =:= ?REGISTRY_PARTITION.
 
 %% @doc Hides a process from `Registry.dispatch', which no public function can do for another
-%% process. It still has its key. With another layout of the tables, nothing happens.
--spec hide_registration(pid(), {Registry :: atom(), Key :: term()}, Value :: term()) -> ok.
-hide_registration(Pid, {Registry, Key}, Value) ->
-    try
-        lists:foreach(fun(Table) -> true = ets:delete_object(Table, {Key, {Pid, Value}}) end,
-                      lists:flatmap(fun key_tables/1, ets:tab2list(Registry)))
-    catch
-        error:badarg -> ok % the registry has exited
+%% process. It still has its key. A public function confirms that the tables are the expected ones.
+%% That takes longer with each subscriber, so the caller does it once for each registry.
+-spec hide_registration(pid(), {Registry :: atom(), Key :: term()}, Value :: term()) ->
+          ok | unknown_layout.
+hide_registration(Pid, {Registry, _} = Place, Value) ->
+    Confirmed = {?MODULE, Registry},
+    case get(Confirmed) =/= whereis(Registry) andalso is_visible(Pid, Place, Value) of
+        false ->
+            delete_rows(Pid, Place, Value);
+        true ->
+            %% The process may be registering a second time just now.
+            case is_hidden(Pid, Place, Value) orelse is_hidden(Pid, Place, Value) of
+                true -> _ = put(Confirmed, whereis(Registry)), ok;
+                false -> unknown_layout
+            end
     end.
 
 %% @doc Returns the processes for which a local task works.
@@ -73,6 +82,20 @@ callers(Pid) ->
     case in_dictionary('$callers', Pid) of
         Callers when length(Callers) > 0 -> Callers;
         _ -> []
+    end.
+
+%% @doc Returns the local parent of a local process. If that has exited, `proc_lib' may know more.
+-spec living_ancestor(pid()) -> pid() | none.
+living_ancestor(Pid) ->
+    IsAlive = fun(Each) -> is_pid(Each) andalso node(Each) =:= node() andalso is_process_alive(Each)
+              end,
+    case [Parent || {parent, Parent} <- [process_info(Pid, parent)], IsAlive(Parent)] of
+        [Parent] ->
+            Parent;
+        [] ->
+            Older = [process(Each) || Listed <- [in_dictionary('$ancestors', Pid)], is_list(Listed),
+                                      Each <- Listed],
+            hd([Each || Each <- Older, IsAlive(Each)] ++ [none])
     end.
 
 -spec in_dictionary(Key :: atom(), Process :: term()) -> term() | undefined.
@@ -161,6 +184,40 @@ closed_port() ->
     end.
 
 %% Internals
+
+process(Name) when is_atom(Name) -> whereis(Name);
+process(Pid) -> Pid.
+
+is_hidden(Pid, Place, Value) ->
+    ok = delete_rows(Pid, Place, Value),
+    not is_visible(Pid, Place, Value).
+
+is_visible(Pid, {Registry, Key}, Value) ->
+    try lists:member(Value, values('Elixir.Registry', [Registry, Key, Pid]))
+    catch error:_ -> false % the registry has exited
+    end.
+
+%% The module is a variable for xref and Dialyzer, which run without Elixir.
+values(Module, Args) -> apply(Module, values, Args).
+
+%% Since Elixir 1.20, `{:duplicate, :key}' has ordered rows `{{Key, Pid, Number}, Value}'.
+delete_rows(Pid, {Registry, Key}, Value) ->
+    Delete = fun(Table) ->
+                     case ets:info(Table, type) of
+                         ordered_set -> delete_ordered(Table, {Key, Pid, ?BELOW_ALL_NUMBERS});
+                         _ -> ets:delete_object(Table, {Key, {Pid, Value}})
+                     end
+             end,
+    try lists:foreach(Delete, lists:flatmap(fun key_tables/1, ets:tab2list(Registry)))
+    catch error:badarg -> ok % the registry has exited
+    end.
+
+%% A pattern would misread a key that has a map, or an atom such as `_'.
+delete_ordered(Table, {Key, Pid, _} = After) ->
+    case ets:next(Table, After) of
+        {Key, Pid, _} = Next -> true = ets:delete(Table, Next), delete_ordered(Table, Next);
+        _ -> true
+    end.
 
 key_tables({-2, {_Kind, _Partitions = 1, Table}}) -> [Table];
 key_tables({Partition, Table, _}) when is_integer(Partition) -> [Table];

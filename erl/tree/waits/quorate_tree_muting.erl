@@ -12,7 +12,7 @@
 -module(quorate_tree_muting).
 
 -export([new/0, start/3, event/3, timeout/2, finish/2]).
--export([unmute/0]).
+-export([unmute/0, hints/0]).
 
 -export_type([muting/0, plan/0]).
 
@@ -27,6 +27,7 @@
 
 %% The subscriptions that the server has left, or `unmuted'.
 -define(KEY, '$quorate_tree_muting').
+-define(UNKNOWN, '$quorate_tree_unknown_registry').
 -define(HIDDEN_MS, 20000).
 
 %% In the collector
@@ -101,6 +102,10 @@ unmute() ->
             ok
     end.
 
+%% @doc Reports a registry in which the server couldn't be hidden during its start.
+-spec hints() -> [quorate_tree_value:problem()].
+hints() -> [{registry_layout, [Registry]} || Registry <- [get(?UNKNOWN)], Registry =/= undefined].
+
 %% Internals
 
 add(Pid, Module, [{Wrapper, {{Modules, _, _} = Plan, Pids}}], Muting) ->
@@ -115,10 +120,14 @@ add(_, _, _, Muting) ->
 
 send(Pid, Fun) -> quorate_tree_otp:send_function(Pid, fun(State) -> ok = Fun(), State end).
 
-mute(Pid, Place, #wait{detail = {key, {registered, Value}}}, true) ->
-    ok = quorate_tree_runtime:hide_registration(Pid, Place, Value),
-    Timer = erlang:send_after(?HIDDEN_MS, self(), {?MODULE, Pid}),
-    send(Pid, fun() -> _ = erlang:cancel_timer(Timer), leave_hidden(Place, Value) end);
+mute(Pid, {Registry, _} = Place, #wait{detail = {key, {registered, Value}}} = Wait, true) ->
+    case quorate_tree_runtime:hide_registration(Pid, Place, Value) of
+        ok ->
+            Timer = erlang:send_after(?HIDDEN_MS, self(), {?MODULE, Pid}),
+            send(Pid, fun() -> _ = erlang:cancel_timer(Timer), leave_hidden(Place, Value) end);
+        unknown_layout ->
+            send(Pid, fun() -> _ = put(?UNKNOWN, Registry), leave_visible(Place, Wait) end)
+    end;
 mute(Pid, Place, Wait, _) ->
     send(Pid, fun() -> leave_visible(Place, Wait) end).
 

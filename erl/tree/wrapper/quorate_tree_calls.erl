@@ -12,6 +12,8 @@
 
 -dialyzer({no_improper_lists, await_down/2}).
 
+-define(DEPTH_MAX, 100).
+
 %% @doc `IsUpdated': the records have been updated since the call arrived. Only relayed messages
 %% can be `done' at once, or wait `behind' another.
 -spec deliver(#call{}, IsUpdated :: boolean(), #wrapper{}) ->
@@ -168,10 +170,13 @@ pass(Failure, _) ->
 find_holder({child, Child}, Index) ->
     find(quorate_tree_value:target(Child), Index);
 find_holder(Target, Index) ->
-    case quorate_tree_relay_protocol:holder(Target) of
-        {Pid, Value} when is_map_key({?TAG, Pid}, Index) ->
+    Holder = quorate_tree_relay_protocol:holder(Target),
+    case {Holder, below_fresh(Holder, Index)} of
+        {{Pid, Value}, _} when is_map_key({?TAG, Pid}, Index) ->
             {ok, hd(map_get({?TAG, Pid}, Index)), Value};
-        _ ->
+        {_, [Found]} ->
+            Found;
+        {_, []} ->
             case find(quorate_tree_relay_protocol:child(Target), Index) of
                 restarting -> restarting;
                 _ -> {error, no_child}
@@ -185,14 +190,48 @@ find(Child, Index) ->
                 true -> {ok, Address, undefined};
                 false -> restarting
             end;
-        [] -> {error, no_child};
-        _ -> {error, ambiguous}
+        [] ->
+            hd([Found || Holder <- holders(Child), Found <- below_fresh(Holder, Index)]
+               ++ [{error, no_child}]);
+        _ ->
+            {error, ambiguous}
+    end.
+
+holders(Name) when is_atom(Name) ->
+    [{Pid, undefined} || Pid <- [whereis(Name)], is_pid(Pid)];
+holders({Scope, Key}) ->
+    Names = [{name, {Id, Key}} || {ok, Id} <- [quorate_tree_names:id(Scope)]],
+    lists:map(fun quorate_tree_relay_protocol:holder/1,
+              Names ++ [{key, Scope, Key} || is_atom(Scope)]);
+holders(Name) ->
+    [quorate_tree_relay_protocol:holder({name, Id}) || {ok, Id} <- [quorate_tree_names:id(Name)]].
+
+%% A fresh server is never asked for its children. They get no state, so they needn't wait for one.
+below_fresh({Pid, Value}, Index) when not is_map_key({?TAG, Pid}, Index) ->
+    [{ok, {Pid, Kind =/= plain}, Value}
+     || is_fresh(Pid, Index, ?DEPTH_MAX), {Kind, _} <- [quorate_tree_otp:kind(Pid)]];
+below_fresh(_, _) ->
+    [].
+
+%% The nearest known ancestor decides. Only the root's start function runs in this process.
+is_fresh(_, _, 0) ->
+    false; % the name of an ancestor may belong to a descendant by now
+is_fresh(Pid, Index, _) when Pid =:= self() ->
+    lists:all(fun({Root, _}) -> is_map_key({?TAG, fresh, Root}, Index) end, map_get([], Index));
+is_fresh(Pid, Index, _) when is_map_key({?TAG, Pid}, Index) ->
+    is_map_key({?TAG, fresh, Pid}, Index);
+is_fresh(Pid, Index, Steps) ->
+    case quorate_tree_runtime:living_ancestor(Pid) of
+        none -> false;
+        Ancestor -> is_fresh(Ancestor, Index, Steps - 1)
     end.
 
 index(Tree) ->
     Names = [{Name, address(Proc)}
              || {Path, #proc{pid = Pid} = Proc} <- quorate_tree_walk:list(Tree),
-                node(Pid) =:= node(), Name <- [{?TAG, Pid} | quorate_tree_walk:names(Path, Proc)]],
+                node(Pid) =:= node(),
+                Name <- [{?TAG, fresh, Pid} || Proc#proc.rule =:= fresh]
+                        ++ [{?TAG, Pid} | quorate_tree_walk:names(Path, Proc)]],
     maps:groups_from_list(fun({Name, _}) -> Name end, fun({_, Address}) -> Address end, Names).
 
 address(#proc{pid = Pid, first = #{behaviour := other}}) -> {Pid, false};

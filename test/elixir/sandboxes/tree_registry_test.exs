@@ -108,11 +108,17 @@ defmodule Quorate.TreeRegistryTest do
   end
 
   test "the Registry of this Elixir has the tables in which a starting subscriber is hidden" do
-    for {name, partitions} <- [{Topics, 1}, {Bus, 3}] do
-      start_supervised!({Registry, keys: :duplicate, name: name, partitions: partitions})
-      {:ok, _} = Registry.register(name, "news", nil)
-      :ok = :quorate_tree_runtime.hide_registration(self(), {name, "news"}, nil)
-      assert {Registry.lookup(name, "news"), Registry.keys(name, self())} == {[], ["news"]}
+    newer = if Version.match?(System.version(), ">= 1.19.0"), do: [{:duplicate, :key}], else: []
+
+    for keys <- [:duplicate | newer], partitions <- [1, 3], key <- ["news", %{id: :_}] do
+      start_supervised!({Registry, keys: keys, name: Topics, partitions: partitions})
+      other = start_supervised!({Agent, fn -> Registry.register(Topics, key, nil) end})
+      {:ok, _} = Registry.register(Topics, key, nil)
+      assert :quorate_tree_runtime.hide_registration(self(), {Topics, key}, nil) == :ok
+      assert Registry.lookup(Topics, key) == [{other, nil}]
+      assert Registry.keys(Topics, self()) == [key]
+      :ok = Registry.unregister(Topics, key)
+      Enum.each([Agent, Topics], &stop_supervised!/1)
     end
   end
 
