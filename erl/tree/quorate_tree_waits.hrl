@@ -35,7 +35,8 @@
          removed = #{} :: #{term() => integer()},     % when waits that aren't here were canceled
          history = #{} :: quorate_tree_init_timers:history(),
          started = none :: integer() | none,          % when `init' returned
-         shut_down = none :: integer() | none,        % when it raised `exit(shutdown)'
+         %% When it raised `exit(shutdown)', or sent that signal to itself.
+         shut_down = none :: {raised | signaled, integer()} | none,
          loop = none :: quorate_tree_otp:loop() | none, % of a gen_server that has a timeout
          %% While its sends are traced: `own' for those to itself, or else all by their hashes.
          sent = none :: none | own | #{{To :: term(), integer()} => true},

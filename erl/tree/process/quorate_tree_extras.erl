@@ -5,7 +5,7 @@
 %% hint. This runs in that process, except for {@link of_machine/3}.
 -module(quorate_tree_extras).
 
--export([first/1, labels/0, parts/1, put_labels/1, hints/1, of_machine/3]).
+-export([first/1, labels/0, parts/2, put_labels/1, hints/1, of_machine/3]).
 
 -export_type([labels/0]).
 
@@ -36,9 +36,15 @@ labels() ->
 
 %% @doc Returns parts of a body, which a release that doesn't know them ignores. What `init' has set
 %% may describe the node, so it isn't saved. Nor is a label with a handle, which could fail a save.
--spec parts(OfInit :: labels()) -> #{rand => rand:export_state() | atom(), labels => labels()}.
-parts(OfInit) ->
-    case [Label || Label <- labels() -- OfInit, quorate_tree_terms:handles(Label) =:= []] of
+%% An adapter may hide a secret that the metadata has too, so with an adapter none is saved.
+-spec parts(Rule :: term(), OfInit :: labels()) ->
+          #{rand => rand:export_state() | atom(), labels => labels()}.
+parts(Rule, OfInit) ->
+    Allowed = case Rule of
+                  {adapter, _} -> [Label || {label, _} = Label <- labels()];
+                  _ -> labels()
+              end,
+    case [Label || Label <- Allowed -- OfInit, quorate_tree_terms:handles(Label) =:= []] of
         [] -> generator();
         Labels -> (generator())#{labels => Labels}
     end.
@@ -50,7 +56,9 @@ put_labels(Labels) ->
       maps:from_list([{Key, Value} || {{metadata, Key}, Value} <- Labels])).
 
 -spec hints([ets:tid()]) -> [quorate_tree_value:problem()].
-hints(Tables) -> lists:usort([Hint || {Hint, _} <- uncarried(Tables) -- of_start()]).
+hints(Tables) ->
+    lists:usort([Hint || {Hint, _} <- uncarried(Tables) -- of_start()]
+                ++ quorate_tree_muting:hints()).
 
 %% @doc Compares the status of a state machine with its start, and with the hashes of the messages
 %% with which the hook saw its timeouts begin.

@@ -144,7 +144,7 @@ read(Rule, Mode, IsDurable, State) ->
     {Parts, Problems} = try {without_items(IsDurable, body(Rule, State, Own)), []}
                         catch _:_ -> {body(carry, State, Own), [{adapter_failed, []}]}
                         end,
-    Extras = extras(Mode, Own),
+    Extras = extras(Rule, Mode, Own),
     Body = quorate_tree_terms:encode(maps:merge(Parts, Extras)),
     Handles = quorate_tree_members:without(element(2, Body)),
     ok = quorate_tree_hook:verify(State),
@@ -159,8 +159,9 @@ read(Rule, Mode, IsDurable, State) ->
                 hints => quorate_tree_extras:hints([Table || {_, Table} <- Tables]),
                 tables => [{Key, Table, quorate_tree_tables:options(Table),
                             quorate_tree_tables:rows(Table)} || {Key, Table} <- Tables]},
-    Read = with_waits(Rule, Mode, Own, with_likeness(Rule, {Parts, State}, First, Reading)),
-    Whole = case extras(Mode, Own) of % only now is it known who has seeded the generator
+    Waiting = with_waits(Rule, Mode, Own, with_likeness(Rule, {Parts, State}, First, Reading)),
+    Read = quorate_tree_repeats:read(map_get(behaviour, First), State, Waiting),
+    Whole = case extras(Rule, Mode, Own) of % only now is it known who has seeded the generator
                 Extras -> Read;
                 Newer -> Read#{body := quorate_tree_terms:encode(maps:merge(Parts, Newer))}
             end,
@@ -382,8 +383,8 @@ can_replace(Timeouts, #{timeouts := OfInit, state_name := First},
 can_replace(_, _, _) ->
     false.
 
-extras(state, _) -> #{};
-extras(_, #own{labels = OfInit}) -> quorate_tree_extras:parts(OfInit).
+extras(_, state, _) -> #{};
+extras(Rule, _, #own{labels = OfInit}) -> quorate_tree_extras:parts(Rule, OfInit).
 
 body(_, _, #own{is_supervisor = true}) ->
     #{};

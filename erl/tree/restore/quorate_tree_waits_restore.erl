@@ -48,6 +48,7 @@ start(#{items := All, history := History, own := Own, hints := Hints} = Saved) -
 finish(State, {Module, First}, Before) ->
     #resumed{known = Known, due = Due, loop = Loop} = Resumed = add_signals(Module, Before),
     ok = quorate_tree_crashes:expect(Resumed#resumed.expected, Known#known.wrapper),
+    ok = quorate_tree_repeats:restore(Resumed#resumed.expected, Resumed#resumed.history, State),
     ok = quorate_tree_waits_read:keep(Known),
     Deliver = fun() -> deliver(lists:reverse(Due)) end,
     Running = [Each || {_, #wait{how = behaviour}} = Each <- maps:to_list(Known#known.waits)],

@@ -51,6 +51,9 @@ summary(Tree) ->
     Procs = quorate_tree_walk:list(Tree),
     {not_carried([Each || {_, #proc{problems = [_ | _]}} = Each <- Procs], Tree#tree.options),
      case set_aside(Tree, Procs) of
+         [{Path, message, #{module := Module, has_stopped := true}} | _] ->
+             text(subject(Path, Module, []), "the timer on which it has stopped; if its loop has "
+                  "to go on, call Quorate.Tree.resend/2, and begin that loop in init");
          [{Path, message, #{module := Module}} | _] ->
              text(subject(Path, Module, []), "a message on which it exits after each restore");
          [{Path, held, #{module := Module}} | _] ->
@@ -285,6 +288,9 @@ remedy(timer_starts_over, _) ->
 remedy(key_refused, [Name]) ->
     ["it couldn't register again in ", key(Name), "; start that before Quorate's sandboxes, or "
      "free the key, and restart the tree"];
+remedy(registry_layout, [Name]) ->
+    ["a broadcast can reach it before its state, because Quorate doesn't know the tables of ",
+     key(Name), "; subscribe with Quorate.Tree.after_start/1, or upgrade Quorate"];
 remedy(heir, _) ->
     "a table's heir is lost in a move; create the table and set its heir in init";
 remedy(generator, _) ->

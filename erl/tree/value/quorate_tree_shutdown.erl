@@ -3,6 +3,7 @@
 %% @doc Interprets the exit reason `shutdown'. A process may choose it to finish. But it is also the
 %% reason of a supervisor that gives up, and of each process that is linked to a service, such as a
 %% `Registry', while a supervisor restarts that service.
+%% test/sim/models/tree_exits.py has the rules.
 -module(quorate_tree_shutdown).
 
 -export([is_deliberate/1]).
@@ -13,20 +14,31 @@
 -spec is_deliberate(#proc{}) -> boolean().
 is_deliberate(#proc{kind = supervisor, first = #{stamps := Stamps}}) ->
     quorate_tree_hook:has_auto_shutdown(Stamps);
-is_deliberate(#proc{kind = Kind, pid = Pid} = Proc) ->
-    Kind =/= supervisor andalso node(Pid) =:= node() andalso not passes_on(Proc)
-        andalso quorate_tree_collector:has_shut_down(Pid).
+is_deliberate(#proc{kind = Kind, pid = Pid}) when Kind =:= supervisor; node(Pid) =/= node() ->
+    false;
+is_deliberate(#proc{pid = Pid} = Proc) ->
+    case quorate_tree_collector:shutdown_of(Pid) of
+        none -> false;
+        {How, At} -> not has_survived(How, At, Proc) andalso not passes_on(How, Proc)
+    end.
 
 %% Internals
 
+%% Its own signal ends a process at once, unless that traps exits.
+has_survived(signaled, At, #proc{first = #{stamps := Stamps}}) ->
+    quorate_tree_hook:returned_at(Stamps) > At;
+has_survived(_, _, _) ->
+    false.
+
 %% A server that traps exits often stops with the reason that it has received.
-passes_on(#proc{pid = Pid, first = #{stamps := Stamps}, children = Children}) ->
+passes_on(How, #proc{pid = Pid, first = #{stamps := Stamps}, children = Children}) ->
     Exit = {'EXIT', Pid, shutdown},
-    Signals = case lists:keymember(supervisor, #proc.kind, maps:values(Children)) of
+    HasSupervisor = lists:keymember(supervisor, #proc.kind, maps:values(Children)),
+    Signals = case HasSupervisor orelse How =:= signaled of
                   true -> [Exit, {'DOWN', make_ref(), process, Pid, shutdown}];
                   false -> [Exit]
               end,
     lists:member(quorate_tree_hook:handling(Stamps),
                  lists:map(fun quorate_tree_init_timers:fingerprint/1, Signals));
-passes_on(_) ->
+passes_on(_, _) ->
     false.

@@ -1,31 +1,58 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc What the exit of a server means for the timers in its last entry, which its successor gets.
-%% A timer on which it has stopped normally is spent, or each successor would stop on it too. After
-%% any other exit in the middle of a message, each timer that was due has used one of its attempts.
+%% After a crash in the middle of a message, each timer that was due has used one of its attempts.
+%% For the timer on which it has stopped normally, the first of these rows decides:
+%%
+%% ```
+%%   `init' has begun it                          spent; that of the new `init' runs
+%%   it is steady, and the reason {shutdown, _}   it returns as after a crash: a poller reconnects
+%%   it has come before, or that is the reason    set aside: a poller, or a countdown that is over
+%%   otherwise                                    spent, or each successor would stop on it too
+%% '''
 -module(quorate_tree_spent).
 
--export([after_exit/3, after_set_aside/2]).
+-export([after_exit/3, set_aside/3, after_set_aside/2]).
 
 -include("../quorate_tree.hrl").
+-include("../quorate_tree_otp.hrl").
 
-%% @doc quorate_tree_waits_stored:set_aside/1 counts the attempts by `failed_at'.
--spec after_exit(stopped | failed, #proc{}, Entry) -> Entry
+%% @doc Also returns an entry for {@link set_aside/3}. quorate_tree_waits_stored:set_aside/1 counts
+%% the attempts by `failed_at'.
+-spec after_exit(Reason :: term(), #proc{}, Entry) -> {Entry, Aside :: Entry}
           when Entry :: quorate_tree_value:entry() | none.
 after_exit(_, #proc{saved = {restore, _}}, Entry) ->
-    Entry;
-after_exit(How, #proc{first = #{stamps := Stamps}}, #{pending := Items} = Entry) ->
+    {Entry, none};
+after_exit(Reason, #proc{first = #{stamps := Stamps}} = Proc, #{pending := Items} = Entry) ->
     Now = os:system_time(millisecond) + 10, % saved deadlines are rounded up
     Due = lists:sort(fun(A, B) -> quorate_tree_item:due(A) =< quorate_tree_item:due(B) end,
                      [Item || Item <- Items, quorate_tree_item:how(Item) =:= mail
                                                  orelse quorate_tree_item:due(Item) =< Now]),
-    case {How, quorate_tree_hook:handling(Stamps)} of
-        {_, none} -> Entry;
-        {stopped, Last} -> spend(causes(Last, Due, Entry), Now, Entry);
-        {failed, _} -> Entry#{failed_at => Now}
+    case quorate_tree_hook:handling(Stamps) of
+        none ->
+            {Entry, none};
+        {Kind, _} = Last ->
+            Repeat = quorate_tree_hook:repeat(Stamps),
+            Causes = [Item || has_stopped(Reason, Proc), Item <- causes(Last, Due, Entry)],
+            case fate(Causes, Reason, Repeat, Entry) of
+                failed -> {Entry#{failed_at => Now}, none};
+                returns -> {with_repeat(Kind, Repeat, Entry#{failed_at => Now}), none};
+                {spent, Item} -> {spend(Item, Entry), none};
+                {doubtful, Item} -> {spend(Item, Entry), aside(Item, Entry)}
+            end
     end;
 after_exit(_, _, Entry) ->
-    Entry.
+    {Entry, none}.
+
+%% @doc A child may stop like this in each of its rounds, so only its last such timer is kept.
+-spec set_aside(quorate_tree:path(), quorate_tree_value:entry() | none, Aside) -> Aside
+          when Aside :: [quorate_tree_value:aside()].
+set_aside(_, none, Aside) ->
+    Aside;
+set_aside(Path, New, Aside) ->
+    Earlier = [Each || {At, message, #{has_stopped := true} = Old} = Each <- Aside, At =:= Path,
+                       kind(Old) =:= kind(New)],
+    [{Path, message, New} | Aside -- Earlier].
 
 %% @doc A durable tree would take a loop of `init' whose timer is set aside for one that has ended.
 -spec after_set_aside([quorate_tree_item:item()], Entry) -> Entry
@@ -38,6 +65,45 @@ after_set_aside(Items, Entry) ->
     end.
 
 %% Internals
+
+has_stopped(shutdown, Proc) -> quorate_tree_shutdown:is_deliberate(Proc);
+has_stopped(Reason, _) -> not quorate_spec:restarts(transient, Reason).
+
+fate([], _, _, _) ->
+    failed;
+fate([Item | _], Reason, Repeat, Entry) ->
+    case {is_of_init(Item, Entry), message(Item), Reason, Repeat} of
+        {true, _, _, _} -> {spent, Item};
+        {_, ?CAST(_), _, _} -> {spent, Item};
+        {_, _, {shutdown, _}, {steady, _}} -> returns;
+        {_, _, {shutdown, _}, first} -> unless_mail(Item);
+        {_, _, _, first} -> {spent, Item};
+        _ -> {doubtful, Item}
+    end.
+
+unless_mail(Item) ->
+    case quorate_tree_item:how(Item) of
+        mail -> {spent, Item};
+        _ -> {doubtful, Item}
+    end.
+
+is_of_init(Item, Entry) ->
+    History = quorate_tree_history:of_entry(Entry),
+    Begun = [Kind || {Type, Kind} <- maps:keys(maps:get(begun, History, #{})),
+                     lists:member(Type, [timer, interval, timeout])],
+    lists:member(quorate_tree_init_timers:kind(message(Item)),
+                 Begun ++ quorate_tree_init_timers:of_init(History)).
+
+%% The entry may be older than that knowledge, and the successor may stop at once too.
+with_repeat(Kind, Repeat, Entry) ->
+    History = quorate_tree_history:of_entry(Entry),
+    Repeats = maps:get(repeats, History, #{}),
+    quorate_tree_history:put(History#{repeats => Repeats#{Kind => Repeat}}, Entry).
+
+aside(Item, Entry) ->
+    (maps:with([module, name, hash], Entry))#{pending => [Item], has_stopped => true}.
+
+kind(#{pending := [Item]}) -> quorate_tree_init_timers:kind(message(Item)).
 
 %% The likeliest comes first. A countdown stops on a later message than the saved one.
 causes({Kind, _} = Last, Items, Entry) ->
@@ -55,9 +121,7 @@ message(Item) ->
         {_, Message} -> Message
     end.
 
-spend([], Now, Entry) ->
-    Entry#{failed_at => Now};
-spend([Item | _], _, #{pending := Items} = Entry) ->
+spend(Item, #{pending := Items} = Entry) ->
     mark(Item, Entry#{pending := lists:delete(Item, Items)}).
 
 mark(Item, Entry) ->

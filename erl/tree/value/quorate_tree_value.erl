@@ -49,6 +49,7 @@
           is_reset => true,
           children => #{Key :: term() => entry()}, next => pos_integer(),
           failed_at => integer(),               % see quorate_tree_spent
+          has_stopped => true,                  % likewise
           started => pid()}.                    % only while it is being restored
 -type aside() :: {quorate_tree:path(), not_carried | crashed | replaced | reset | message | held
                                        | unconverted,

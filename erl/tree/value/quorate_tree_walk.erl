@@ -409,20 +409,23 @@ id(#{id := Id}) ->
 id(#{}) ->
     none.
 
-add(_, New, Listed, {ok, Key}, {#proc{children = Children} = Parent, #walk{tree = Tree} = Walk}) ->
+add(Path, New, Listed, {ok, Key},
+    {#proc{children = Children} = Parent, #walk{tree = Tree} = Walk}) ->
     #proc{origin = Origin, request = Request} = Old = map_get(Key, Children),
-    Exit = case Listed of
-               #{stopped := Pid} when Pid =:= Old#proc.pid -> stopped;
-               #{} -> failed
-           end,
-    Entry = case Tree#tree.options of
-                #{on_restart := fresh} when Walk#walk.mode =/= starting -> none;
-                #{} -> quorate_tree_spent:after_exit(Exit, Old, quorate_tree_value:entry(Old))
-            end,
+    Reason = case Listed of
+                 #{stopped := {Pid, Why}} when Pid =:= Old#proc.pid -> Why;
+                 #{} -> crashed
+             end,
+    {Entry, Timer} =
+        case Tree#tree.options of
+            #{on_restart := fresh} when Walk#walk.mode =/= starting -> {none, none};
+            #{} -> quorate_tree_spent:after_exit(Reason, Old, quorate_tree_value:entry(Old))
+        end,
+    Aside = quorate_tree_spent:set_aside(Path ++ [Key], Timer, Tree#tree.aside),
     Child = to_restore(Entry, New#proc{origin = Origin, request = Request,
                                        restarts = max(New#proc.restarts, Old#proc.restarts + 1)}),
     {Parent#proc{children = Children#{Key := Child}},
-     Walk#walk{tree = Tree#tree{has_restarts = true}}};
+     Walk#walk{tree = Tree#tree{has_restarts = true, aside = Aside}}};
 add(Path, New, #{origin := Origin, request := Request} = Listed, error, {Before, Walk}) ->
     {Key, #proc{children = Children, others = Others} = Parent} =
         case id(Listed) of

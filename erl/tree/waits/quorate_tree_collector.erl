@@ -10,7 +10,7 @@
 -behaviour(gen_server).
 
 -export([during/1, follow/1, release/0, is_following/0, take/0, tell/1, crashes/1]).
--export([observe/1, catch_up/0, monitors/1, work_for/1, has_shut_down/1]).
+-export([observe/1, catch_up/0, monitors/1, work_for/1, shutdown_of/1]).
 -export([mute/1, unmute/1, await_events/0]).
 -export([start_link/0, init/1, handle_call/3, handle_cast/2, handle_info/2, terminate/2]).
 
@@ -134,11 +134,11 @@ crashes(Wrapper) -> ask({crashes, Wrapper}, #{}).
 -spec monitors(pid()) -> [term()].
 monitors(Pid) -> ask({monitors, Pid}, []).
 
-%% @doc Returns whether a process has recently exited with `shutdown', other than by an exit signal.
--spec has_shut_down(pid()) -> boolean().
-has_shut_down(Pid) ->
+%% @doc Returns how and when a process that has just exited has caused a `shutdown' itself.
+-spec shutdown_of(pid()) -> {raised | signaled, Nanoseconds :: integer()} | none.
+shutdown_of(Pid) ->
     ok = quorate_tree_runtime:await_trace(Pid),
-    ask({has_shut_down, Pid}, false).
+    ask({shutdown_of, Pid}, none).
 
 -spec start_link() -> gen_server:start_ret().
 start_link() ->
@@ -166,8 +166,8 @@ handle_call({observe, Patterns}, {Pid, _}, #state{trace = Trace, observers = Obs
 handle_call({monitors, Pid}, _, State) ->
     #events{waits = Waits} = events(Pid, State),
     {reply, [To || #wait{how = monitor, to = To} <- maps:values(Waits)], State};
-handle_call({has_shut_down, Pid}, _, State) ->
-    {reply, (events(Pid, State))#events.shut_down =/= none, State};
+handle_call({shutdown_of, Pid}, _, State) ->
+    {reply, (events(Pid, State))#events.shut_down, State};
 handle_call({mute, Plan}, {Wrapper, _}, #state{muting = Muting, wrappers = Wrappers} = State) ->
     {reply, ok, State#state{muting = quorate_tree_muting:start(Wrapper, Plan, Muting),
                             wrappers = watch(Wrapper, true, Wrappers)}};
@@ -344,7 +344,9 @@ give(Pid, Ref, #wait{how = send_after, to = To} = Wait, State) when is_pid(To), 
 give(_, _, _, State) ->
     State.
 
-sweep(_, #events{shut_down = At}) when is_integer(At) ->
-    quorate_tree_events:due(At, ?SWEEP_MS) > quorate_deadline:now_ms();
 sweep(Pid, Events) ->
-    is_process_alive(Pid) andalso {true, quorate_tree_events:prune(Pid, Events)}.
+    case {is_process_alive(Pid), Events#events.shut_down} of
+        {true, _} -> {true, quorate_tree_events:prune(Pid, Events)};
+        {false, {_, At}} -> quorate_tree_events:due(At, ?SWEEP_MS) > quorate_deadline:now_ms();
+        {false, none} -> false
+    end.

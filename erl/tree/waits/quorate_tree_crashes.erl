@@ -8,7 +8,7 @@
 %% processes, and the wrapper stores them before it exits.
 -module(quorate_tree_crashes).
 
--export([expect/2, event/1, was_read/0]).
+-export([expect/2, event/1, was_read/0, succeeded/0]).
 -export([new/0, note/3, counts/2, only/2, add/2, limit/0, signals/2, failed_signals/1]).
 
 -export_type([key/0, counts/0, news/0, crashes/0, expected/0]).
@@ -67,6 +67,10 @@ was_read() ->
         #own{is_signal = true} = Own -> keep(handled(Own));
         _ -> ok
     end.
+
+%% @doc The message belongs to a loop that has worked again (quorate_tree_repeats).
+-spec succeeded() -> ok.
+succeeded() -> event(call).
 
 %% In the collector
 

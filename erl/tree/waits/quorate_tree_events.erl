@@ -25,7 +25,9 @@ add({_, _, call, {quorate_tree_trace, mark, _}, Mark, _}, Events) ->
 add({_, _, call, {proc_lib, init_ack, _}, _, Now}, Events) ->
     Events#events{started = Now};
 add({_, _, call, ?EXIT_FUNCTION, shutdown, Now}, Events) ->
-    Events#events{shut_down = Now};
+    Events#events{shut_down = {raised, Now}};
+add({_, _, call, {erlang, _, 2}, own_shutdown, Now}, Events) ->
+    Events#events{shut_down = {signaled, Now}};
 add({_, _, call, {rand, _, _}, How, _}, Events) when How =:= seeded; How =:= unseeded ->
     Events#events{generator = How};
 add({_, _, call, {'Elixir.Registry', dispatch, _}, Registry, _}, Events) when is_atom(Registry) ->

@@ -39,7 +39,7 @@ delete(_) -> ok.
 
 %% @doc Events have no arguments but those that these patterns add, since a state may be large.
 -spec patterns() -> [pattern()].
-patterns() -> waits() ++ cancellations() ++ work() ++ marks() ++ others().
+patterns() -> waits() ++ cancellations() ++ work() ++ marks() ++ shutdowns() ++ others().
 
 %% @doc Returns the match specification that reports arguments, caller and result.
 -spec arguments() -> [tuple()].
@@ -140,6 +140,12 @@ marks() ->
      {{?MODULE, mark, 2}, [{['$1', true], [], [{enable_trace, send}, {message, '$1'}]},
                            {['$1', false], [], [{disable_trace, send}, {message, '$1'}]}]}].
 
+%% See quorate_tree_shutdown. Newer code calls `exit_signal/2' in place of `exit/2'.
+shutdowns() ->
+    ToSelf = [{['$1', shutdown], [{'=:=', '$1', {self}}], [{message, own_shutdown}]}],
+    [{?EXIT_FUNCTION, [{[exit, shutdown, '_'], [], [{message, shutdown}]}]}
+     | [{Function, ToSelf} || Function <- existing(erlang, [exit, exit_signal], [2])]].
+
 others() ->
     _ = code:ensure_loaded(rand),
     Seeded = {'_', [], [{message, seeded}]},
@@ -150,7 +156,6 @@ others() ->
     [{{rand, seed, 1}, [{['$1'], [{is_atom, '$1'}], [{message, unseeded}]}, Seeded]},
      {{rand, seed, 2}, [Seeded]}, {{rand, export_seed, 0}, [Exported]},
      {{proc_lib, init_ack, 1}, Started}, {{proc_lib, init_ack, 2}, Started},
-     {?EXIT_FUNCTION, [{[exit, shutdown, '_'], [], [{message, shutdown}]}]},
      quorate_tree_otp:loop_pattern()
      | [{Function, [{['$1' | lists:duplicate(Arity - 1, '_')], [], [{message, '$1'}]}]}
         || {_, _, Arity} = Function <- existing('Elixir.Registry', [dispatch], [3, 4])]].

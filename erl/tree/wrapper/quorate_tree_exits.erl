@@ -77,30 +77,17 @@ during_start(Reason, HasState, Host) ->
 
 %% @doc If the write fails, the message only gets further attempts.
 -spec store_crashes(quorate_tree_value:value(), quorate_tree_host:host()) -> ok.
-store_crashes({?TAG, Format, Map}, Host) ->
-    case quorate_tree_collector:crashes(self()) of
-        None when map_size(None) =:= 0 ->
-            ok;
-        New ->
-            Counts = quorate_tree_crashes:add(maps:get(crashes, Map, #{}), New),
-            _ = quorate_tree_host:write({?TAG, Format, Map#{crashes => Counts}}, ?WRITE_MS, Host),
-            ok
-    end.
+store_crashes(Value, Host) -> store(Value, with_crashes(Value), Host).
 
-%% @doc As {@link store_crashes/2}. A permanent root that has stopped on a saved timer must not get
-%% that timer again.
+%% @doc As {@link store_crashes/2}. If a permanent root has stopped on a saved timer,
+%% quorate_tree_spent decides whether it gets that timer again.
 -spec store_exit(Reason :: term(), #tree{} | undefined, quorate_tree_value:value(),
                  quorate_tree_host:host()) -> ok.
-store_exit(Reason, #tree{root = Root}, {?TAG, Format, #{root := #{pending := All} = Old} = Map},
-           Host) ->
-    How = case quorate_spec:restarts(transient, Reason) of true -> failed; false -> stopped end,
-    case quorate_tree_spent:after_exit(How, Root, Old) of
-        #{pending := Left} = Entry when Left =/= All ->
-            _ = quorate_tree_host:write({?TAG, Format, Map#{root := Entry}}, ?WRITE_MS, Host),
-            ok;
-        _ ->
-            store_crashes({?TAG, Format, Map}, Host)
-    end;
+store_exit(Reason, #tree{root = Root}, {?TAG, Format, #{root := #{} = Old} = Map} = Value, Host) ->
+    {Entry, Timer} = quorate_tree_spent:after_exit(Reason, Root, Old),
+    Aside = quorate_tree_spent:set_aside([], Timer, map_get(aside, Map)),
+    New = {?TAG, Format, Map#{root := maps:remove(failed_at, Entry), aside := Aside}},
+    store(Value, with_crashes(New), Host);
 store_exit(_, _, Value, Host) ->
     store_crashes(Value, Host).
 
@@ -121,3 +108,20 @@ drop_saved(Tree, Host) ->
                           "its last save; send them through Quorate instead of to a child's pid",
                           [quorate_tree_host:name(Host), Lost])
     end.
+
+%% Internals
+
+with_crashes({?TAG, Format, Map} = Value) ->
+    case quorate_tree_collector:crashes(self()) of
+        None when map_size(None) =:= 0 ->
+            Value;
+        New ->
+            Counts = quorate_tree_crashes:add(maps:get(crashes, Map, #{}), New),
+            {?TAG, Format, Map#{crashes => Counts}}
+    end.
+
+store(Same, Same, _) ->
+    ok;
+store(_, Value, Host) ->
+    _ = quorate_tree_host:write(Value, ?WRITE_MS, Host),
+    ok.

@@ -1,0 +1,163 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Notes which of its saved timers a server has handled without stopping, for
+%% quorate_tree_spent. A timer is `steady' if the same message has left the state as it was, as in
+%% a poller: then a later stop on it has a cause outside of the server. A countdown is `changing'.
+%%
+%% This runs in the server. Comparing takes a hash of the state, so it is done only for small
+%% states, and only a few times after each reading.
+-module(quorate_tree_repeats).
+
+-export([read/3, restore/3, began/3, handled/0]).
+
+-export_type([verdict/0]).
+
+-type kind() :: integer(). % the first part of a fingerprint
+-type verdict() :: first | changing | {steady, MessageHash :: integer()}.
+%% Stored as the key `repeats' of a history.
+-type verdicts() :: #{kind() => verdict()}.
+
+-record(own, {hash :: integer() | too_large,       % of the state, when it was last seen
+              awaited :: [kind()],
+              verdicts :: verdicts(),
+              checks = #{} :: #{kind() => pos_integer()},
+              handling = none :: {kind(), MessageHash :: integer() | unchecked} | none}).
+
+-define(KEY, '$quorate_tree_repeats').
+-define(WORDS_MAX, 5000).
+-define(CHECKS_MAX, 3).
+-define(KINDS_MAX, 16).
+-define(MESSAGE_BYTES_MAX, 1024).
+
+%% @doc Adds the verdicts to the reading of a process. The timeouts of a state machine are not among
+%% its items yet.
+-spec read(Behaviour :: atom(), State :: term(), Reading) -> Reading when Reading :: map().
+read(Behaviour, State, #{waits := #{items := Items, history := History} = Waits} = Reading) ->
+    Timers = lists:sublist(lists:filter(fun quorate_tree_item:is_message/1, Items), ?KINDS_MAX),
+    case Timers =/= [] orelse Behaviour =:= gen_statem of
+        true ->
+            Hash = hash(State, words(map_get(body, Reading))),
+            Verdicts = verdicts(Hash, get(?KEY)),
+            ok = watch(lists:flatmap(fun message/1, Timers), Hash, Verdicts),
+            Reading#{waits := Waits#{history := with_verdicts(Verdicts, History)}};
+        false ->
+            _ = erase(?KEY),
+            Reading
+    end;
+read(_, _, Reading) ->
+    _ = erase(?KEY),
+    Reading.
+
+-spec restore(quorate_tree_crashes:expected(), History :: map(), State :: term()) -> ok.
+restore(Expected, History, State) ->
+    case [Message || {Type, Message} <- maps:keys(Expected), Type =/= monitor] of
+        [] ->
+            ok;
+        Messages ->
+            watch(lists:sublist(Messages, ?KINDS_MAX), hash(State, quorate_tree_otp:words(State)),
+                  maps:get(repeats, History, #{}))
+    end.
+
+%% @doc Called by the hook for each message. Returns what is known of it.
+-spec began(message | timeout, kind(), Content :: term()) -> verdict().
+began(Type, Kind, Content) ->
+    case get(?KEY) of
+        #own{awaited = Awaited, verdicts = Verdicts} = Own ->
+            HasRoom = is_map_key(Kind, Verdicts) orelse map_size(Verdicts) < ?KINDS_MAX,
+            case HasRoom andalso (Type =:= timeout orelse lists:member(Kind, Awaited)) of
+                true -> began_timer(Kind, Content, Own);
+                false -> first
+            end;
+        undefined ->
+            first
+    end.
+
+%% @doc Called by the hook. The state is compared in a system message, because the hook of a state
+%% machine doesn't get its data, and because `handle_continue' may follow.
+-spec handled() -> ok.
+handled() ->
+    case get(?KEY) of
+        #own{handling = {Kind, unchecked}, verdicts = Verdicts} = Own ->
+            keep(Own#own{handling = none, verdicts = maps:merge(#{Kind => changing}, Verdicts)});
+        #own{handling = {Kind, Message}, hash = Before} = Own ->
+            ok = keep(Own#own{handling = none}),
+            Compare = fun(State) -> ok = compare({Kind, Message}, Before, State), State end,
+            quorate_tree_otp:send_function(self(), Compare);
+        _ ->
+            ok
+    end.
+
+%% Internals
+
+keep(Own) ->
+    _ = put(?KEY, Own),
+    ok.
+
+watch(Messages, Hash, Verdicts) ->
+    Kinds = [element(1, quorate_tree_init_timers:fingerprint(Message)) || Message <- Messages],
+    keep(#own{hash = Hash, awaited = lists:usort(Kinds), verdicts = Verdicts}).
+
+message(Item) ->
+    case {quorate_tree_item:how(Item), quorate_tree_item:term(Item)} of
+        {_, {Bytes, _, _}} when byte_size(Bytes) > ?MESSAGE_BYTES_MAX -> [];
+        {interval, {Bytes, _, _}} -> [element(2, quorate_etf:decode(Bytes))];
+        {_, {Bytes, _, _}} -> [quorate_etf:decode(Bytes)]
+    end.
+
+words({_, [{state_too_large, _}], _}) -> ?WORDS_MAX + 1;
+words({_, _, Words}) -> Words.
+
+with_verdicts(None, History) when map_size(None) =:= 0 -> History;
+with_verdicts(Verdicts, History) -> History#{repeats => Verdicts}.
+
+%% Each timer has a new reference, which is no progress.
+hash(_, Words) when Words > ?WORDS_MAX ->
+    too_large;
+hash(State, _) ->
+    Dictionary = maps:from_list([Each || {Key, _} = Each <- get(), quorate_tree_otp:is_users(Key)]),
+    quorate_tree_init_timers:hash({State, Dictionary}).
+
+%% A timer is steady only in the state in which that was seen.
+verdicts(_, undefined) -> #{};
+verdicts(Hash, #own{hash = Hash, verdicts = Verdicts}) when is_integer(Hash) -> Verdicts;
+verdicts(_, #own{verdicts = Verdicts}) -> maps:map(fun(_, _) -> changing end, Verdicts).
+
+began_timer(Kind, Content, #own{verdicts = Verdicts, checks = Checks} = Own) ->
+    Count = maps:get(Kind, Checks, 0),
+    IsChecked = Count < ?CHECKS_MAX andalso is_integer(Own#own.hash),
+    Known = maps:get(Kind, Verdicts, first),
+    Message = case IsChecked orelse is_tuple(Known) of
+                  true -> quorate_tree_init_timers:hash(Content);
+                  false -> unchecked
+              end,
+    Handling = case IsChecked of
+                   true -> {Kind, Message};
+                   false -> {Kind, unchecked}
+               end,
+    Next = Own#own{handling = Handling, checks = Checks#{Kind => Count + 1}},
+    case Known of
+        {steady, Other} when Other =/= Message -> % the countdown is in the message
+            ok = keep(Next#own{verdicts = Verdicts#{Kind := changing}}),
+            changing;
+        _ ->
+            ok = keep(Next),
+            Known
+    end.
+
+compare({Kind, Message}, Before, State) ->
+    case get(?KEY) of
+        #own{} = Own ->
+            Hash = hash(State, 0),
+            Verdicts = verdicts(Hash, Own),
+            Verdict = case Hash of
+                          Before -> {steady, Message};
+                          _ -> changing
+                      end,
+            ok = case Verdicts of
+                     #{Kind := {steady, _} = Verdict} -> quorate_tree_crashes:succeeded();
+                     #{} -> ok
+                 end,
+            keep(Own#own{hash = Hash, verdicts = Verdicts#{Kind => Verdict}});
+        undefined ->
+            ok
+    end.
