@@ -20,7 +20,8 @@
 %% start arguments, and returns the {@link quorate_tree:name()}. The child's pid is that of its
 %% name, and lasts through moves. `Quorate.Supervisor' describes the results, which apply here too.
 %%
-%% Without a majority the answer is `{error, no_quorum}', never an empty list.
+%% Without a majority the answer is `{error, no_quorum}', never an empty list. A supervisor with a
+%% registry has to run on each node that uses it, or the answer is `{error, {not_started, Remedy}}'.
 -module(quorate_supervisor).
 -compile({no_auto_import, [whereis/1]}).
 
@@ -41,6 +42,7 @@
 %% {@link quorate:create_sandbox/3}, except `history', `patches' and `timers'.
 -type child() :: {child_id(), pid() | restarting | undefined, worker, dynamic}.
 -type reason() :: quorate:reason()
+                | {not_started, Remedy :: binary()}
                 | {badarg, supervisor | no_id | {id, quorate_registry:bad_key()}}.
 -type start_result() :: {ok, pid()} | ignore
                       | {error, {already_started, pid()} | already_present | reason() | term()}.
@@ -106,7 +108,7 @@ start_child(_, _, _) ->
 terminate_child(Supervisor, Child) ->
     case quorate_supervisor_naming:find(Supervisor) of
         {ok, Naming} -> quorate_supervisor_trees:terminate_child(Child, Naming);
-        none -> terminate_sandbox(Supervisor, Child)
+        none -> unless_elsewhere(terminate_sandbox(Supervisor, Child), Supervisor)
     end.
 
 terminate_sandbox(Supervisor, Pid) when is_pid(Pid) ->
@@ -179,7 +181,7 @@ count_sandboxes(Supervisor) ->
 -spec child(name(), child_id()) -> {ok, quorate:sandbox()} | {error, reason()}.
 child(Supervisor, Id) ->
     case sandbox_id(Supervisor, Id) of
-        {ok, SandboxId} -> quorate:sandbox(SandboxId);
+        {ok, SandboxId} -> unless_elsewhere(quorate:sandbox(SandboxId), Supervisor);
         {error, Reason} -> {error, Reason}
     end.
 
@@ -195,24 +197,22 @@ whereis(Supervisor, Id) ->
 
 %% @doc Returns the id of a child's sandbox, for the functions of {@link quorate}.
 -spec sandbox_id(name(), child_id()) -> {ok, quorate:id()} | {error, reason()}.
-sandbox_id(Supervisor, Id) ->
-    case quorate_supervisor_naming:find(Supervisor) of
-        {ok, Naming} -> quorate_supervisor_naming:sandbox_id(Id, Naming);
-        none -> quorate_keys:child_sandbox(Supervisor, Id)
-    end.
+sandbox_id(Supervisor, Id) -> quorate_keys:child_sandbox(Supervisor, Id).
 
 %% @doc Returns the process of a child, for `{via, quorate_supervisor, {Supervisor, Id}}'.
 %% Every child has this name without being registered. It is looked up as
-%% {@link quorate:whereis_name/1} does.
+%% {@link quorate:whereis_name/1} does, or with the option `registry' as the name of a tree.
 -spec whereis_name({name(), child_id()}) -> pid() | undefined.
 whereis_name({Supervisor, Id}) ->
-    case sandbox_id(Supervisor, Id) of
-        {ok, SandboxId} ->
+    case {sandbox_id(Supervisor, Id), quorate_supervisor_naming:find(Supervisor)} of
+        {{ok, SandboxId}, {ok, Naming}} ->
+            quorate_supervisor_trees:whereis(SandboxId, Naming);
+        {{ok, SandboxId}, none} ->
             case quorate_locator:known(SandboxId, ?LOOKUP_MS) of
                 undefined -> cached(SandboxId, whereis(Supervisor, Id));
                 Pid -> Pid
             end;
-        {error, Reason} ->
+        {{error, Reason}, _} ->
             error(Reason)
     end.
 
@@ -289,6 +289,7 @@ is_option(_, _) -> true.
 %% Internals: children
 
 cached(SandboxId, {ok, Pid, _}) -> ok = quorate_routes:prefetch(SandboxId, Pid), Pid;
+cached(_, {error, {not_started, _} = Reason}) -> error(Reason);
 cached(_, {error, _}) -> undefined.
 
 id(#{id := Id}) -> {ok, Id};
@@ -317,8 +318,8 @@ start_tree(Supervisor, Naming, Spec, Given) ->
           quorate_spec:parse(with_restart(Spec))} of
         {{ok, Own}, {ok, #{start := {_, _, Args}} = Child}} ->
             Options = maps:merge(Own#{tree => tree_option(Own)}, Given),
-            quorate_supervisor_trees:start_child(Args, start_with(Options, Child),
-                                                 sandbox_options(Options), Naming);
+            Marked = quorate_prefixes:mark_child(Supervisor, start_with(Options, Child)),
+            quorate_supervisor_trees:start_child(Args, Marked, sandbox_options(Options), Naming);
         {{error, Reason}, _} -> {error, Reason};
         {_, {error, Reason}} -> {error, {badarg, Reason}}
     end.
@@ -365,9 +366,19 @@ stop([]) -> {error, not_found};
 stop([SandboxId | _]) -> quorate:stop_sandbox(SandboxId).
 
 sandboxes(Supervisor, Filter) when is_atom(Supervisor) ->
-    quorate_pagination:sandboxes(quorate_keys:children_prefix(Supervisor), Filter);
+    Found = quorate_pagination:sandboxes(quorate_keys:children_prefix(Supervisor), Filter),
+    unless_elsewhere(Found, Supervisor);
 sandboxes(_, _) ->
     {error, {badarg, supervisor}}.
+
+unless_elsewhere(Nothing, Supervisor) when Nothing =:= []; Nothing =:= {error, not_found} ->
+    case quorate_supervisor_naming:confirm_plain(Supervisor) of
+        ok -> Nothing;
+        {error, timeout} when Nothing =/= [] -> Nothing;
+        {error, Reason} -> {error, Reason}
+    end;
+unless_elsewhere(Result, _) ->
+    Result.
 
 process(#{status := starting}) -> restarting;
 process(#{status := unplaced}) -> restarting;

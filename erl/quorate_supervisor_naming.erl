@@ -4,7 +4,7 @@
 %% child lead to its key, and the key to the id of its sandbox, which begins with the prefix.
 -module(quorate_supervisor_naming).
 
--export([new/1, publish/2, find/1, prefix/1, prefix_of/2]).
+-export([new/1, publish/2, find/1, confirm_plain/1, prefix/1, prefix_of/2]).
 -export([sandbox_id/2, child_id/2, address/2, stored/2]).
 
 -export_type([naming/0, address/0]).
@@ -18,6 +18,8 @@
 -opaque naming() :: #naming{}.
 -type address() :: {quorate:id(), quorate_tree_relay_protocol:target()}.
 -type mistake() :: {prefix | key | tree | registry, Remedy :: binary()}.
+
+-define(ASK_MS, 2000).
 
 %% @doc Takes the checked options of a supervisor.
 -spec new(map()) -> {ok, naming() | none} | {error, mistake()}.
@@ -45,13 +47,28 @@ new(_) ->
 
 %% @doc The entry outlives the supervisor's process, so no listing is empty during its restart.
 -spec publish(Supervisor :: atom(), naming() | none) -> ok.
-publish(Supervisor, Naming) -> persistent_term:put({?MODULE, Supervisor}, Naming).
+publish(Supervisor, Naming) ->
+    Prefix = case Naming of
+                 none -> none;
+                 _ -> prefix(Naming)
+             end,
+    ok = quorate_keys:put_tree_prefix(Supervisor, Prefix),
+    persistent_term:put({?MODULE, Supervisor}, Naming).
 
 -spec find(Supervisor :: term()) -> {ok, naming()} | none.
 find(Supervisor) ->
     case persistent_term:get({?MODULE, Supervisor}, none) of
         none -> none;
         Naming -> {ok, Naming}
+    end.
+
+%% @doc For a supervisor whose children weren't found. If it has never run on this node, they may
+%% have a prefix that only the other nodes know.
+-spec confirm_plain(Supervisor :: atom()) -> ok | {error, {not_started, binary()} | timeout}.
+confirm_plain(Supervisor) ->
+    case persistent_term:get({?MODULE, Supervisor}, unknown) of
+        unknown -> ask_others(Supervisor);
+        _ -> ok
     end.
 
 -spec prefix(naming()) -> binary().
@@ -62,7 +79,7 @@ prefix_of(Supervisor, none) -> quorate_keys:children_prefix(Supervisor);
 prefix_of(_, Naming) -> prefix(Naming).
 
 -spec sandbox_id(ChildId :: term(), naming()) -> {ok, quorate:id()} | {error, {badarg, id}}.
-sandbox_id(ChildId, #naming{prefix = Prefix}) -> with_prefix(Prefix, ChildId).
+sandbox_id(ChildId, #naming{prefix = Prefix}) -> quorate_keys:tree_sandbox(Prefix, ChildId).
 
 -spec child_id(quorate:id(), naming()) -> {ok, binary()} | error.
 child_id(Id, #naming{prefix = Prefix}) ->
@@ -82,24 +99,44 @@ address(Args, #naming{key = ToKey} = Naming) ->
                     "supervisor's option key", [length(Args), Arity])
     end.
 
-%% @doc Returns the start module and the address of an existing child. Its id doesn't tell its key:
-%% 7, "7" and `{room, 7}' may all lead to "room:7". Earlier code may have started it with arguments
-%% that lead to no key any more, and then the address is that of its root.
--spec stored(quorate:id(), naming()) -> {ok, module(), address()} | not_a_tree | {error, term()}.
+%% @doc Returns the specification and the address of an existing child. Its id doesn't tell its
+%% key: 7, "7" and `{room, 7}' may all lead to "room:7". Earlier code may have started it with
+%% arguments that lead to no key any more, and then the address is that of its root.
+-spec stored(quorate:id(), naming()) -> {ok, map(), address()} | not_a_tree | {error, term()}.
 stored(Id, Naming) ->
     case quorate_client:read(quorate, specification, [Id]) of
         {ok, #{spec := Spec}} ->
             case quorate_tree_spec:unwrap(Spec) of
-                {ok, #{start := Start}, _} ->
-                    {ok, quorate_spec:user_module(Start), stored_address(Id, Start, Naming)};
-                error ->
-                    not_a_tree
+                {ok, #{start := Start} = Own, _} -> {ok, Own, stored_address(Id, Start, Naming)};
+                error -> not_a_tree
             end;
         {error, Reason} ->
             {error, Reason}
     end.
 
 %% Internals
+
+ask_others(Supervisor) ->
+    Workers = case quorate_client:read(quorate, workers, []) of
+                  {error, _} -> [];
+                  Rows -> [Name || #{name := Name, up := true} <- Rows]
+              end,
+    Nodes = lists:usort([node() | Workers ++ nodes()]),
+    Answers = lists:zip(Nodes, quorate_remote:multicall(Nodes, quorate_prefixes, all, [], ?ASK_MS)),
+    Silent = [Node || {Node, {error, {erpc, _}}} <- Answers, lists:member(Node, Workers)],
+    Prefixes = [Prefix || {_, {ok, #{Supervisor := Prefix}}} <- Answers],
+    HasRegistry = case Prefixes of
+                      [] -> quorate_remote:any(Nodes -- Silent, quorate_prefixes, has_had_child,
+                                               [Supervisor], ?ASK_MS);
+                      _ -> lists:usort(Prefixes) =/= [quorate_keys:children_prefix(Supervisor)]
+                  end,
+    case {HasRegistry, Prefixes, Silent} of
+        {true, _, _} ->
+            mistake(not_started, "~ts has the option registry, so start it on this node too",
+                    [Supervisor]);
+        {false, [], [_ | _]} -> {error, timeout};
+        {false, _, _} -> ok
+    end.
 
 overlapping(Name, Prefix) ->
     Others = maps:to_list(maps:remove(Name, quorate_prefixes:all())),
@@ -109,19 +146,13 @@ overlapping(Name, Prefix) ->
 
 default_key(quorate_tree, Prefix) ->
     fun(Argument) ->
-            case with_prefix(Prefix, Argument) of
+            case quorate_keys:tree_sandbox(Prefix, Argument) of
                 {ok, Id} -> Id;
                 {error, _} -> Argument
             end
     end;
 default_key(_, _) ->
     fun(Argument) -> Argument end.
-
-with_prefix(Prefix, ChildId) ->
-    case quorate_tree_names:id(ChildId) of
-        {ok, Text} -> {ok, <<Prefix/binary, Text/binary>>};
-        error -> {error, {badarg, id}}
-    end.
 
 key_address(Key, #naming{registry = Registry, prefix = Prefix}) ->
     case quorate_tree_names:id(sandbox_of(Registry, Key)) of

@@ -5,6 +5,7 @@
 -module(quorate_supervisor_trees).
 
 -export([start_child/4, terminate_child/2, which_children/1, child_ids/1, count_children/1]).
+-export([whereis/2]).
 %% Other nodes call this.
 -export([sandbox_of/1]).
 
@@ -14,6 +15,8 @@
 -define(SLEEPERS_MAX, 1000).
 -define(PAGE, 5000).
 -define(EXIT_MS, 5000).
+%% The node of a relay asks the members.
+-define(ASK_MS, 6000).
 
 %% @doc `Args' are the child's own start arguments, without `extra_arguments'.
 -spec start_child(Args :: [term()], quorate_spec:child(), SandboxOptions :: map(), naming()) ->
@@ -22,7 +25,7 @@ start_child(Args, Child, Options, Naming) ->
     case quorate_supervisor_naming:address(Args, Naming) of
         {ok, {_, Target} = Address} ->
             case quorate_tree_local_keys:holder(Target) of
-                none -> create(Address, Child, Options, Naming, quorate_deadline:now_ms());
+                none -> create(Address, Child, Options, Naming);
                 Pid -> {error, {already_started, Pid}}
             end;
         {error, Mistake} ->
@@ -49,29 +52,47 @@ terminate_child(ChildId, Naming) ->
 -spec which_children(naming()) -> [quorate_supervisor:child()] | {error, quorate:reason()}.
 which_children(Naming) ->
     with_children(Naming, fun(Children) ->
-        Sleepers = length([Id || {Id, sleeping} <- Children]),
+        Sleepers = length([Id || #{id := Id, status := sleeping} <- Children]),
         describe(Children, without_relays(Sleepers, Naming), Naming, [])
     end).
 
 -spec child_ids(naming()) -> [binary()] | {error, quorate:reason()}.
 child_ids(Naming) ->
-    with_children(Naming, fun(Children) -> [child_id(Id, Naming) || {Id, _} <- Children] end).
+    with_children(Naming, fun(Children) -> [child_id(Id, Naming) || #{id := Id} <- Children] end).
 
 -spec count_children(naming()) -> map() | {error, quorate:reason()}.
 count_children(Naming) ->
     with_children(Naming, fun(Children) ->
         #{specs => length(Children), workers => length(Children), supervisors => 0,
-          active => length([Id || {Id, Status} <- Children, Status =/= failed])}
+          active => length([Row || #{status := Status} = Row <- Children, Status =/= failed])}
     end).
 
+%% @doc Returns the pid for the name `{via, quorate_supervisor, _}', which is that of `start_child'.
+%% But the name leads to the root, and below a root supervisor another process may have the key.
+-spec whereis(quorate:id(), naming()) -> pid() | undefined.
+whereis(Id, Naming) ->
+    Known = quorate_tree_name_table:holder({?MODULE, via, Id}),
+    Address = case quorate_tree_name_table:address(Known) of
+                  error -> via_address(Id, quorate_supervisor_naming:stored(Id, Naming));
+                  Found -> Found
+              end,
+    case Address of
+        {ok, {_, Target}} -> remember(Id, Known, quorate_tree_names:whereis(Id, Target));
+        error -> undefined
+    end.
+
 %% @doc Returns the sandbox that a local process stands for, or belongs to.
--spec sandbox_of(pid()) -> {ok, quorate:id()} | {error, not_found}.
+-spec sandbox_of(pid()) -> {ok, quorate:id()} | {error, term()}.
 sandbox_of(Pid) ->
     case {process_info(Pid, group_leader), quorate_tree_name_table:address(Pid)} of
         {undefined, _} ->
             {error, not_found};
         {_, {ok, {Id, _}}} ->
-            {ok, Id};
+            case quorate_tree_names:is_current(Pid, {Id, none}) of
+                true -> {ok, Id};
+                false -> {error, not_found};
+                Error -> Error
+            end;
         {{_, Leader}, error} ->
             case quorate_node_table:context(Leader) of
                 {ok, Id, _} -> {ok, Id};
@@ -80,6 +101,12 @@ sandbox_of(Pid) ->
     end.
 
 %% Internals: starts
+
+create({Id, _} = Address, Child, Options, Naming) ->
+    case quorate_tree_checking:reach(Id) of
+        ok -> create(Address, Child, Options, Naming, quorate_deadline:now_ms());
+        {error, _} -> {error, {badarg, other_trees}}
+    end.
 
 create({Id, _} = Address, #{start := {Module, _, _}} = Child, Options, Naming, Began) ->
     Create = fun(Spec) -> quorate_creation:create(Id, Spec, Options, [ended, unknown, pending]) end,
@@ -98,13 +125,16 @@ create({Id, _} = Address, #{start := {Module, _, _}} = Child, Options, Naming, B
             Result
     end.
 
-created({ok, _}, Address, Module, _) ->
-    _ = confirm(Address, Module), % a child may finish at once
+%% A child may finish at once.
+created(Result, Address, Module, _) when element(1, Result) =:= ok; Result =:= finished ->
+    _ = confirm(Address, Module),
     relay(Address);
 created({refused, ignore}, _, _, _) ->
     ignore;
 created({refused, Reason}, _, _, _) ->
     {error, Reason};
+created({error, not_found}, _, _, _) ->
+    deleted;
 created({error, {already_exists, #{status := {failed, Reason}}}}, _, _, _) ->
     {error, {start_failed, Reason}};
 created({error, {already_exists, _}}, {Id, _}, Module, Naming) ->
@@ -112,8 +142,9 @@ created({error, {already_exists, _}}, {Id, _}, Module, Naming) ->
 created({error, Reason}, _, _, _) ->
     {error, Reason}.
 
-existing({ok, Module, Address}, _, Module) ->
-    case confirm(Address, Module) of
+existing({ok, #{start := Start}, Address}, Id, Module) ->
+    case quorate_spec:user_module(Start) =:= Module andalso confirm(Address, Module) of
+        false -> existing(not_a_tree, Id, Module);
         ok -> {exists, relay(Address)};
         Failure -> Failure
     end;
@@ -121,29 +152,19 @@ existing({error, not_found}, _, _) ->
     deleted;
 existing({error, Reason}, _, _) ->
     {error, Reason};
-existing(_, Id, _) ->
+existing(not_a_tree, Id, _) ->
     {error, {id_taken, Id, <<"that sandbox has another start module, or is no tree; give each kind "
                              "of process its own supervisor and prefix, or replace the "
                              "specification with change_sandbox">>}}.
 
-%% The lookup also replaces a relay that is about to exit with an earlier tree of this id.
-confirm({Id, _} = Address, Module) ->
-    case look_up(Address) of
-        absent ->
-            case quorate:sandbox(Id) of
-                {ok, #{status := running}} -> warn_of_key(Id, Module);
-                _ -> deleted
-            end;
-        Result ->
-            Result
-    end.
-
-look_up({Id, Target}) ->
-    try quorate_tree_names:lookup(Id, Target) of
-        [_] -> ok;
-        [] -> absent
-    catch
-        exit:{Reason, {quorate_tree, _, _}} -> {error, Reason}
+%% The lookup also replaces a relay that is about to exit with an earlier tree of this id. Only the
+%% tree's own answer shows that it lacks the key: a later tree may be running by now.
+confirm({Id, Target}, Module) ->
+    case quorate_tree_names:find(Id, Target) of
+        {ok, _} -> ok;
+        {error, no_child} -> warn_of_key(Id, Module);
+        {error, not_found} -> deleted;
+        {error, Reason} -> {error, Reason}
     end.
 
 warn_of_key(Id, Module) ->
@@ -161,7 +182,8 @@ relay({Id, _} = Address) ->
     case quorate_tree_names:relay(Address) of
         {ok, _} ->
             Relay = quorate_tree_names:lasting_relay(Address),
-            _ = quorate_tree_name_table:register({?MODULE, Id}, Relay),
+            _ = known_relay(Id) =:= Relay
+                orelse quorate_tree_name_table:register({?MODULE, Id}, Relay),
             {ok, Relay};
         {error, Reason} ->
             {error, Reason}
@@ -169,39 +191,54 @@ relay({Id, _} = Address) ->
 
 known_relay(Id) -> quorate_tree_name_table:holder({?MODULE, Id}).
 
+%% Internals: names
+
+via_address(Id, {ok, #{type := supervisor}, _}) -> {ok, {Id, {child, []}}};
+via_address(_, {ok, _, Address}) -> {ok, Address};
+via_address(_, _) -> error.
+
+remember(Id, Known, Relay) when is_pid(Relay), Relay =/= Known ->
+    _ = quorate_tree_name_table:register({?MODULE, via, Id}, Relay),
+    Relay;
+remember(_, _, Result) ->
+    Result.
+
 %% Internals: stops
 
 ask_sandbox_of(Pid) when node(Pid) =:= node() ->
     sandbox_of(Pid);
 ask_sandbox_of(Pid) ->
-    case quorate_name_client:ask_its_node(Pid, {?MODULE, sandbox_of, [Pid]}) of
-        {ok, Result} -> Result;
-        undefined -> {error, unsupported};
-        _ -> {error, timeout}
+    try quorate_remote:erpc(node(Pid), ?MODULE, sandbox_of, [Pid], ?ASK_MS)
+    catch
+        error:{exception, undef, _} -> {error, unsupported};
+        _:_ -> {error, timeout}
     end.
 
 stop(Id, Given) ->
     Pids = lists:usort([known_relay(Id) | Given]),
-    case quorate:stop_sandbox(Id) of
+    case quorate_tree_checking:reach(Id) =:= ok andalso quorate:stop_sandbox(Id) of
+        false -> {error, not_found};
         ok -> lists:foreach(fun await_exit/1, Pids);
         {error, Reason} -> {error, Reason}
     end.
 
 %% As in OTP, the pid is dead when `terminate_child' returns. The lookup shows the relay that its
-%% tree is gone, unless somebody has started it again already.
+%% tree is gone, even if somebody has started it again already.
 await_exit(Pid) ->
     case quorate_tree_name_table:address(Pid) of
-        {ok, Address} -> await_exit(Pid, look_up(Address));
+        {ok, {Id, Target}} -> await_exit(Pid, quorate_tree_names:find(Id, Target));
         error -> true
     end.
 
-await_exit(Relay, absent) ->
+await_exit(Relay, {ok, {Relay, _}}) ->
+    true; % nothing tells the two trees apart
+await_exit(_, {error, Reason}) when Reason =/= not_found ->
+    true;
+await_exit(Relay, _) ->
     Ref = erlang:monitor(process, Relay),
     receive {'DOWN', Ref, _, _, _} -> true
     after ?EXIT_MS -> erlang:demonitor(Ref, [flush])
-    end;
-await_exit(_, _) ->
-    true.
+    end.
 
 %% Internals: listings
 
@@ -211,15 +248,16 @@ with_children(Naming, Fun) ->
                 consistency => linearizable},
     Pages = quorate_pagination:new(fun quorate_client:sandboxes/1, id, Options),
     Add = fun(Page, Children) -> lists:foldl(fun add_child/2, Children, Page) end,
-    case quorate_pagination:fold(Add, [], Pages) of
+    case quorate_tree_checking:may_reach() andalso quorate_pagination:fold(Add, [], Pages) of
+        false -> Fun([]);
         {error, Reason} -> {error, Reason};
         Reversed -> Fun(lists:reverse(Reversed))
     end.
 
 add_child(#{status := stopping}, Children) -> Children;
 add_child(#{status := {failed, ended_in_deployment}}, Children) -> Children;
-add_child(#{id := Id, status := {failed, _}}, Children) -> [{Id, failed} | Children];
-add_child(#{id := Id, status := Status}, Children) -> [{Id, Status} | Children].
+add_child(#{status := {failed, _}} = Row, Children) -> [Row#{status := failed} | Children];
+add_child(Row, Children) -> [Row | Children].
 
 %% Returns the statuses of the children that get no new relay.
 without_relays(Sleepers, _) when Sleepers =< ?SLEEPERS_MAX ->
@@ -238,8 +276,8 @@ without_relays(Sleepers, Naming) ->
 
 describe([], _, _, Done) ->
     lists:reverse(Done);
-describe([{Id, Status} | Rest], Without, Naming, Done) ->
-    case process(Id, not lists:member(Status, Without), Naming) of
+describe([#{id := Id, status := Status} = Row | Rest], Without, Naming, Done) ->
+    case process(Row, not lists:member(Status, Without), Naming) of
         {ok, Pid} ->
             describe(Rest, Without, Naming, [{child_id(Id, Naming), Pid, worker, dynamic} | Done]);
         {error, not_found} ->
@@ -248,18 +286,31 @@ describe([{Id, Status} | Rest], Without, Naming, Done) ->
             {error, Reason}
     end.
 
-process(Id, MayStart, Naming) ->
+process(#{id := Id} = Row, MayStart, Naming) ->
     case quorate_tree_name_table:address(known_relay(Id)) of
         {ok, Address} ->
-            {ok, quorate_tree_names:lasting_relay(Address)};
+            current_relay(Address, Row);
         error when MayStart ->
             case quorate_supervisor_naming:stored(Id, Naming) of
-                {ok, _, Address} -> relay(Address);
+                {ok, _, Address} -> current_relay(Address, Row);
                 not_a_tree -> {ok, undefined};
                 {error, Reason} -> {error, Reason}
             end;
         error ->
             {ok, undefined}
+    end.
+
+%% The relay of a deleted child may not have noticed that yet.
+current_relay({Id, _} = Address, Row) ->
+    case quorate_tree_names:relay(Address) of
+        {ok, Relay} ->
+            case quorate_tree_names:is_current(Relay, {Id, Row}) of
+                true -> relay(Address);
+                false -> current_relay(Address, Row);
+                Error -> Error
+            end;
+        {error, Reason} ->
+            {error, Reason}
     end.
 
 child_id(Id, Naming) ->

@@ -44,7 +44,7 @@
 -export([is_chained/1, put_alarm/2, alarm/1]).
 -export([put_unsaved/2, is_unsaved/1, put_moving/2, is_moving/1, sandbox/1]).
 -export([urge_move/1, is_move_urgent/1, put_tree/2, tree/1, is_tree/1]).
--export([put_wake/2, wake/1, swap_idle/2, put_flag/3, flag/2]).
+-export([put_wake/2, wake/1, swap_idle/2, put_flag/3, flag/2, put_birth/2, birth/1]).
 
 -export_type([wake/0]).
 -export([cluster/0, put_cluster/1, has_outboxes/0, has_long_chains/0, put_support/1]).
@@ -89,6 +89,7 @@
 -define(IS_DURABLE, 12).
 -define(HAS_WORK, 13).
 -define(STARTS_SLOWLY, 14).
+-define(BIRTH, 15).
 -define(ALARM_UNKNOWN, -1).
 -define(ALARM_NEVER, -2).
 
@@ -261,7 +262,7 @@ delete_creator(Id) ->
 %% @doc Adds a sandbox under an epoch. Its writes are numbered from 1.
 -spec add(quorate:id(), quorate:epoch(), pid(), pid()) -> ok.
 add(Id, Epoch, Leader, Sandbox) ->
-    Counters = atomics:new(14, [{signed, true}]),
+    Counters = atomics:new(15, [{signed, true}]),
     _ = [atomics:put(Counters, Index, atomics:get(Old, Index))
          || {_, _, Of, _, Old} <- lookup({id, Id}), Of =:= Leader, Index <- [?TREE, ?IS_DURABLE]],
     true = ets:insert(?TABLE, [{{leader, Leader}, Id, Epoch},
@@ -551,6 +552,21 @@ flag(Id, Flag) ->
 flag_index(is_durable) -> ?IS_DURABLE;
 flag_index(has_work) -> ?HAS_WORK;
 flag_index(starts_slowly) -> ?STARTS_SLOWLY.
+
+-spec put_birth(quorate:id(), pos_integer() | atom()) -> ok.
+put_birth(Id, Birth) ->
+    case counters(Id) of
+        {ok, Counters} when is_integer(Birth) -> atomics:put(Counters, ?BIRTH, Birth);
+        _ -> ok
+    end.
+
+-spec birth(quorate:id()) -> pos_integer() | unmarked | unknown.
+birth(Id) ->
+    case [atomics:get(Counters, ?BIRTH) || {ok, Counters} <- [counters(Id)]] of
+        [] -> unknown;
+        [0] -> unmarked;
+        [Birth] -> Birth
+    end.
 
 -spec tree(quorate:any_id()) -> tree() | none.
 tree(Id) ->

@@ -19,6 +19,8 @@
                    type := worker | supervisor,
                    is_untyped => true,
                    quorate_creator => binary(), % see quorate_first_start
+                   quorate_birth => integer(),  % see quorate_birth
+                   quorate_parent => binary(),  % see quorate_prefixes
                    needs_isolation => true}.
 %% `unless_stopped' is the default of a process tree. Its supervisor exits with `shutdown'
 %% when it gives up. For a `transient' child that would be a normal end, which deletes the
@@ -49,7 +51,7 @@ parse(#{start := Start} = Map) ->
                   true -> #{};
                   false -> #{is_untyped => true}
               end,
-    Marks = maps:merge(Untyped, maps:with([quorate_creator], Map)),
+    Marks = maps:merge(Untyped, maps:with([quorate_creator, quorate_birth, quorate_parent], Map)),
     check(Marks#{start => Start, type => Type,
                  restart => maps:get(restart, Map, restart(Type)),
                  shutdown => maps:get(shutdown, Map, shutdown(Type))});

@@ -238,7 +238,8 @@ module_spec(Module, Args) ->
         {false, _, _} -> #{id => Module, start => {Module, start_link, Args}}
     end.
 
-given_keys(#{} = Spec) -> maps:with([restart, shutdown, type, quorate_creator], Spec);
+given_keys(#{} = Spec) ->
+    maps:with([restart, shutdown, type, quorate_creator, quorate_parent], Spec);
 given_keys({_, _, Restart, Shutdown, Type, _}) ->
     #{restart => Restart, shutdown => Shutdown, type => Type};
 given_keys({_, _, _}) -> #{}.

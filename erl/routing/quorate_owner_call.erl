@@ -28,7 +28,10 @@
 %% @doc See {@link quorate:call/3}.
 -spec call(target(), term(), pos_integer()) -> {ok, term()} | {error, quorate:reason()}.
 call(Target, Request, Timeout) when is_integer(Timeout), Timeout > 0 ->
-    deliver(any, Target, Request, quorate_deadline:in(Timeout));
+    case quorate_tree_checking:reach(Target) of
+        ok -> deliver(any, Target, Request, quorate_deadline:in(Timeout));
+        Refused -> Refused
+    end;
 call(_, _, _) ->
     {error, {badarg, timeout}}.
 

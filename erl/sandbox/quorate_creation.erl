@@ -185,7 +185,7 @@ request(Function, Id, Spec, #{tree := _} = Given) ->
     Options = maps:merge(#{checkpoint => #{}},
                          maps:remove(tree, quorate_tree_spec:with_implied(Given))),
     case tree(Spec, Given) of
-        {ok, Wrapped} -> request(Function, Id, Wrapped, Options);
+        {ok, Wrapped} -> request(Function, Id, quorate_birth:mark(Wrapped), Options);
         {error, Reason} -> {error, {badarg, Reason}}
     end;
 request(Function, Id, Spec, Given) ->

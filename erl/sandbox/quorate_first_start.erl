@@ -8,12 +8,16 @@
 %% any doubt, and on workers of earlier releases, it is an ordinary failed start.
 -module(quorate_first_start).
 
--export([create/2, is_refused/3]).
+-export([create/2, is_refused/3, finished/1]).
 %% Other nodes call this.
 -export([tell/3]).
 
-%% @doc Runs a function that creates a sandbox with the given specification.
--spec create(Spec :: map(), fun((map()) -> Result)) -> Result | {refused, Reason :: term()}.
+-define(FINISHED, '$quorate_finished').
+
+%% @doc Runs a function that creates a sandbox with the given specification. `finished': it has run,
+%% but ended before the members heard of its start.
+-spec create(Spec :: map(), fun((map()) -> Result)) ->
+          Result | {refused, Reason :: term()} | finished.
 create(Spec, Create) ->
     Alias = alias(),
     _ = put('$quorate_first_start', Alias),
@@ -32,6 +36,16 @@ is_refused(#{quorate_creator := Creator}, #{state := undefined}, Reason) ->
     not depends_on_worker(Reason) andalso ask(Pid, Alias, Reason);
 is_refused(_, _, _) ->
     false.
+
+%% @doc Before the end of a child is reported. Its creator would take that for a deletion by someone
+%% else, and start the child again.
+-spec finished(quorate_spec:child()) -> ok.
+finished(#{quorate_creator := Creator}) ->
+    {_, Alias} = quorate_etf:decode(Creator),
+    _ = erlang:send(Alias, {Alias, ?FINISHED}, [noconnect, nosuspend]),
+    ok;
+finished(_) ->
+    ok.
 
 %% @doc A creator that still waits after the message was sent will find it.
 -spec tell(pid(), reference(), Reason :: term()) -> boolean().
@@ -58,6 +72,8 @@ outcome(Alias, Result) ->
         Result
     end.
 
+with_refusal(?FINISHED, {error, not_found}) -> finished;
+with_refusal(?FINISHED, Result) -> Result;
 with_refusal(Reason, {error, not_found}) -> {refused, Reason};
 with_refusal(Reason, {error, {start_failed, _}}) -> {refused, Reason};
 with_refusal(_, Result) -> Result.

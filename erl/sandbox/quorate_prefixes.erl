@@ -6,6 +6,7 @@
 -module(quorate_prefixes).
 
 -export([put/2, all/0, changed/1]).
+-export([mark_child/2, note_child/1, has_had_child/1]).
 
 -export_type([prefixes/0]).
 
@@ -18,6 +19,19 @@ put(Supervisor, Prefix) -> persistent_term:put({?MODULE, Supervisor}, Prefix).
 all() ->
     maps:from_list([{Name, Prefix} || {{?MODULE, Name}, Prefix} <- persistent_term:get(),
                                       whereis(Name) =/= undefined]).
+
+%% @doc The specification of a tree names its supervisor, which may not run on any node by now.
+-spec mark_child(Supervisor :: atom(), Spec :: map()) -> map().
+mark_child(Supervisor, Spec) -> Spec#{quorate_parent => atom_to_binary(Supervisor)}.
+
+%% @doc For a sandbox that is about to start a tree.
+-spec note_child(quorate_spec:child()) -> ok.
+note_child(#{quorate_parent := Name}) -> persistent_term:put({?MODULE, parent, Name}, true);
+note_child(_) -> ok.
+
+%% @doc Returns whether a tree of a supervisor with a registry has run here. Other nodes call this.
+-spec has_had_child(Supervisor :: atom()) -> boolean().
+has_had_child(Name) -> persistent_term:get({?MODULE, parent, atom_to_binary(Name)}, false).
 
 %% @doc Takes the prefixes of other nodes, and describes those that differ here as failed starts.
 -spec changed([prefixes()]) -> [{Ids :: binary(), Reason :: binary()}].

@@ -102,6 +102,8 @@ call_start(#{version := Version} = Context, #state{child = Child, options = Opti
              #{start := {quorate_tree, _, _}} ->
                  IsDurable = quorate_tree_spec:is_durable_spec(Child),
                  ok = quorate_not_durable:put_durable(State#state.id, IsDurable),
+                 ok = quorate_birth:note(State#state.id, Child),
+                 ok = quorate_prefixes:note_child(Child),
                  quorate_node_table:put_tree(State#state.id, carried);
              #{} -> ok
          end,
@@ -257,6 +259,7 @@ ended(Reason, Restart, #state{id = Id, epoch = Epoch, limit = {Max, Period}} = S
     case {Restarts, Stays andalso length(Recent) < Max andalso Next} of
         {false, _} ->
             ok = log_deletion(Reason, State),
+            ok = quorate_first_start:finished(State#state.child),
             finish({stopped, final(Restart, Reason)}, State);
         {true, {restart, Loop}} ->
             ok = quorate_telemetry:crashed(Id, Epoch, Reason, restart),

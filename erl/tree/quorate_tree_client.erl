@@ -45,10 +45,12 @@ request(_, _, _) ->
 -spec request(quorate:target(), request(), boolean(), pos_integer()) -> quorate_tree:result(term()).
 request(AnyId, Request, IsSaved, Ms) ->
     Id = quorate_input:id(AnyId),
-    case IsSaved andalso is_own(Id) of
-        true ->
+    case {IsSaved andalso is_own(Id), quorate_tree_checking:reach(Id)} of
+        {true, _} ->
             {error, {badarg, calling_self}};
-        false ->
+        {false, {error, Reason}} ->
+            {error, Reason};
+        {false, ok} ->
             Until = quorate_deadline:in(Ms),
             quorate_trace:request(<<"call">>, Id, fun(_) -> send(Id, Request, IsSaved, Until) end)
     end.

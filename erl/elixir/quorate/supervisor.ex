@@ -59,8 +59,12 @@ defmodule Quorate.Supervisor do
       give one node the same pid for a child. It is a small local process that passes messages on,
       and lasts until the child is deleted. Links and exit signals don't reach the child. A node that
       runs short of processes ends those of sleeping children, unless they are monitored or linked.
+      A later child with the same id gets another pid.
+    * `{:via, Quorate.Supervisor, {supervisor, id}}` leads to that pid, or to the root if that is a
+      supervisor. Like a key, it wakes the child and waits through moves.
     * `start_child/3` waits for a child that is starting, and wakes a sleeping child. It returns
-      `{:error, {:id_taken, id, remedy}}` if the sandbox exists with another start module.
+      `{:error, {:id_taken, id, remedy}}` if the sandbox exists with another start module. If the
+      child is deleted meanwhile, it starts another.
     * If `init` refuses the first start, the caller gets its `{:error, reason}` or `:ignore`, and
       nothing remains. A child stays if it has a saved state, if the call has timed out, or if the
       worker lacks its start function.
@@ -68,6 +72,8 @@ defmodule Quorate.Supervisor do
     * Listings wake no child, and sleeping children count as `:active`. If over 1,000 children
       sleep, `which_children/1` starts no process for them, and lists `:undefined`. Prefer
       `child_ids/1`.
+    * A node that has never started the supervisor doesn't know its prefix. There listings and
+      lookups return `{:error, {:not_started, remedy}}`, and the `:via` name raises.
 
   ## Differences from DynamicSupervisor and Horde
 

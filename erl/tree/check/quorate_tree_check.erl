@@ -20,7 +20,20 @@
 
 -spec check(term(), term(), fun((pid()) -> term())) ->
           {ok, quorate_tree:report()} | {error, term()}.
-check(Spec, Given, Exercise) when is_function(Exercise, 1) ->
+check(Spec, Given, Exercise) ->
+    case quorate_input:options(Given) of
+        #{other_trees := MayReach} when not is_boolean(MayReach) ->
+            {error, {badarg, other_trees}};
+        #{other_trees := MayReach} = Options ->
+            Rest = maps:remove(other_trees, Options),
+            quorate_tree_checking:run(fun() -> start(Spec, Rest, Exercise) end, MayReach);
+        _ ->
+            quorate_tree_checking:run(fun() -> start(Spec, Given, Exercise) end, true)
+    end.
+
+%% Internals
+
+start(Spec, Given, Exercise) when is_function(Exercise, 1) ->
     case tree_options(quorate_input:options(Given)) of
         {ok, Options} ->
             case quorate_spec:parse(quorate_tree_spec:spec(Spec)) of
@@ -31,10 +44,8 @@ check(Spec, Given, Exercise) when is_function(Exercise, 1) ->
         {error, Why} ->
             {error, {badarg, Why}}
     end;
-check(_, _, _) ->
+start(_, _, _) ->
     {error, {badarg, function}}.
-
-%% Internals
 
 %% Code that is to be isolated must not run here.
 tree_options(#{isolation := Policy}) when Policy =/= false, Policy =/= nil ->

@@ -9,7 +9,7 @@
 -behaviour(gen_server).
 
 -export([start_link/0, run/1, holder/1, register/2, unregister/1]).
--export([relay/1, relays/0, address/1, start_relay/2, set_status/2]).
+-export([relay/1, relays/0, address/1, start_relay/2, set_status/2, retire/1]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 
 -compile({no_auto_import, [register/2, unregister/1]}).
@@ -75,6 +75,10 @@ set_status(Address, Status) ->
     catch
         error:badarg -> exit(shutdown) % Quorate has stopped
     end.
+
+%% @doc For the relay itself, which leaves its address to another.
+-spec retire(Address :: term()) -> ok.
+retire(Address) -> call({unregister, {relay, Address}}).
 
 -spec init([]) -> {ok, state()}.
 init([]) ->

@@ -11,14 +11,13 @@
 %%
 %% Nothing goes to a new wrapper before all mail to the old one is settled, which keeps the order.
 %% A message is sent again only if the wrapper has returned it, so it arrives at most once.
-%%
-%% Once a lookup has returned its pid, the relay lasts as long as the tree, or until its node needs
-%% room (quorate_tree_relay_limit). Otherwise it leaves when it is idle. It announces that in its
-%% row and waits a moment, for callers that have just read the row. Later callers ask it to stay, so
-%% a name never has two relays on a node.
+%% quorate_tree_relay_life says how long the relay lasts.
 -module(quorate_tree_relay).
 
 -export([init/1, loop/1]).
+
+-import(quorate_tree_relay_life, [leaving/1, serving/1, stopping/2, without_offer/1, leave/2,
+                                  later/3, without_timer/1]).
 
 -include("../quorate_tree.hrl").
 -include("../quorate_tree_otp.hrl").
@@ -29,50 +28,22 @@
 %% A caller that has exited may have had the default timeout.
 -define(ABANDON_TICKS, (5000 div ?TICK_MS)).
 -define(QUEUE_TICKS, (60000 div ?TICK_MS)).
-%% While the tree runs, mail waits this long for the earlier casts of another node.
--define(FOLLOW_TICKS, (3000 div ?TICK_MS)).
 -define(FIND_MS, 5000).
 -define(RETRY_MS, 250).
 -define(ROUTE_MS, 400).
 -define(CLOSE_MS, 2000).
 -define(IDLE_MS, 10000).
--define(LEAVE_MS, 1000).
 -define(DELETED_MS, 20).
-%% Nothing announces the deletion of a tree that doesn't run, so the relay asks, ever more rarely.
--define(PAUSE_MIN_MS, 4).
--define(PAUSE_MONITORED_MS, 5000).
--define(PAUSE_MAX_MS, 600000).
-
--record(relay,
-        {id :: quorate:id(),
-         target :: quorate_tree_relay_protocol:target(),
-         line :: binary(),                         % identifies it, since isolated trees get no pid
-         table :: reference(),                     % the monitor of quorate_tree_name_table
-         wrapper = none :: none | {watched | open | closing, pid(), reference()},
-         former = {none, noproc} :: {pid() | none, ExitReason :: term()},
-         last = 0 :: non_neg_integer(),            % the number of the newest mail
-         queue = [] :: [#mail{}],                  % not sent, the newest first
-         sent = #{} :: #{pos_integer() => #mail{}},
-         stopped = [] :: [quorate_tree_relay_mail:stopped()],
-         %% Mail after that number waits for the exit of the process (quorate_tree_casts).
-         follows = #{} :: #{reference() => {non_neg_integer(), pid(), TicksLeft :: integer()}},
-         %% A process that asks the members, and the last mail for which its answer is current.
-         search = none :: {pid(), reference(), non_neg_integer()} | none,
-         pause = ?PAUSE_MIN_MS :: pos_integer(),
-         is_looked_up = false :: boolean(),
-         used_at = 0 :: integer(),
-         offer = none :: none | made | accepted,   % to leave
-         life = serving :: serving | leaving | {stopping, Reason :: term()},
-         tick = 0 :: non_neg_integer(),
-         is_ticking = false :: boolean(),
-         timer = none :: reference() | none}).
 
 -spec init({quorate:id(), quorate_tree_relay_protocol:target()}) -> no_return().
 init({Id, Target}) ->
     loop(ticking(#relay{id = Id, target = Target, line = erlang:md5(term_to_binary(make_ref())),
+                        reached_at = erlang:monotonic_time(),
                         table = erlang:monitor(process, quorate_tree_name_table, [{tag, ?TAG}])})).
 
 -spec loop(#relay{}) -> no_return().
+loop(#relay{succession = replaced, queue = []} = Relay) ->
+    loop(linger(quorate_deadline:in(?DELETED_MS), quorate_tree_relay_life:retire(Relay)));
 loop(#relay{life = {stopping, Reason}, queue = [], sent = Sent, stopped = []} = Relay)
   when map_size(Sent) =:= 0 ->
     leave(Reason, Relay);
@@ -92,13 +63,16 @@ handle({{?TAG, Number}, Answer}, #relay{sent = Sent} = Relay) ->
     end;
 handle({?TAG, Ref, process, _, Reason}, Relay) ->
     down(Ref, Reason, Relay);
-handle({?TAG, {found, Finder, Wrapper}}, Before) ->
-    Relay = found(Wrapper, Before),
+handle({?TAG, {found, Finder, Wrapper, Birth}}, Before) ->
+    Relay = found(Wrapper, identify(Birth, Before)),
     Finder ! {?TAG, done},
     Relay;
-handle({?TAG, tick}, #relay{tick = Tick} = Relay) ->
-    tick(maps:fold(fun count_down/3, expire(Relay#relay{tick = Tick + 1, is_ticking = false}),
-                   Relay#relay.follows));
+handle({?TAG, tick}, #relay{tick = Tick, order = Order} = Before) ->
+    Relay = expire(Before#relay{tick = Tick + 1, is_ticking = false}),
+    case is_following(Relay) of
+        true -> tick(probe(forward(with_order(quorate_tree_relay_order:tick(Order), Relay))));
+        false -> tick(Relay)
+    end;
 handle({timeout, Timer, {?TAG, Purpose}}, #relay{timer = Timer} = Relay) ->
     timeout(Purpose, Relay#relay{timer = none});
 handle({timeout, _, {?TAG, _}}, Relay) ->
@@ -108,16 +82,25 @@ handle({?TAG, {flush, To}}, #relay{queue = Queue, sent = Sent} = Relay) ->
         done -> Relay;
         Mail -> add(Mail, Relay)
     end;
-handle({?TAG, {follow, Pid}}, #relay{follows = Follows, last = Last} = Relay) ->
+handle({?TAG, {follow, Pid}}, #relay{order = Order, last = Last} = Relay) ->
     Ref = quorate_remote:monitor(Pid, ?TAG),
-    ticking(serving(Relay#relay{follows = Follows#{Ref => {Last, Pid, ?QUEUE_TICKS}}}));
+    ticking(serving(Relay#relay{order = quorate_tree_relay_order:add(Ref, Pid, Last, Order)}));
 %% Another node may have woken the tree since the last look.
 handle({?TAG, make_room}, #relay{offer = made} = Relay) ->
     timeout(look, Relay#relay{offer = accepted});
 handle({?TAG, make_room}, Relay) ->
     Relay;
+handle({?TAG, last}, #relay{birth = unknown, wrapper = none} = Relay) ->
+    ticking(later(0, look, serving(Relay#relay{is_looked_up = true})));
 handle({?TAG, last}, Relay) ->
     ticking(serving(Relay#relay{is_looked_up = true}));
+handle({?TAG, {ask, _, Alias, {identity, Request}}}, Before) ->
+    {Answer, Relay} = identity(Request, Before),
+    Alias ! {Alias, Answer},
+    Relay;
+handle({?TAG, {ask, _, Alias, stay}}, #relay{succession = retired} = Relay) ->
+    Alias ! {Alias, {error, replaced}},
+    Relay;
 handle({?TAG, {ask, _, _, stay}}, #relay{life = {stopping, _}} = Relay) ->
     Relay; % the caller waits for the exit
 handle({?TAG, {ask, _, Alias, stay}}, Before) ->
@@ -133,8 +116,11 @@ add(New, #relay{last = Last, queue = Queue, tick = Tick} = Relay) ->
 
 %% Internals: the way there
 
-forward(#relay{wrapper = {open, _, _}, follows = Follows} = Relay) when map_size(Follows) > 0 ->
-    Relay;
+forward(#relay{wrapper = {open, _, _}} = Relay) ->
+    case is_following(Relay) of
+        true -> Relay;
+        false -> pass(Relay)
+    end;
 forward(Relay) ->
     pass(Relay).
 
@@ -167,7 +153,12 @@ enter(Id, Wrapper) ->
         false -> none
     end.
 
-send_queue(#relay{wrapper = {open, Wrapper, _}, line = Line, target = Target} = Relay) ->
+send_queue(#relay{succession = none} = Relay) ->
+    send_free(Relay#relay{reached_at = erlang:monotonic_time()});
+send_queue(Relay) ->
+    send_free(without_stale(Relay)).
+
+send_free(#relay{wrapper = {open, Wrapper, _}, line = Line, target = Target} = Relay) ->
     Send = fun(#mail{number = Number, sender = Sender, action = Action} = Mail, Sent) ->
                    Request = quorate_tree_relay_protocol:request({Line, Number}, Sender, Target,
                                                                   Action),
@@ -175,7 +166,7 @@ send_queue(#relay{wrapper = {open, Wrapper, _}, line = Line, target = Target} = 
                    ok = quorate_remote:send(Wrapper, Call),
                    Sent#{Number => Mail}
            end,
-    Free = lists:min([all | [Number || {Number, _, _} <- maps:values(Relay#relay.follows)]]),
+    Free = quorate_tree_relay_order:last_free(Relay#relay.order),
     {Later, Now} = lists:splitwith(fun(Mail) -> Mail#mail.number > Free end, Relay#relay.queue),
     Relay#relay{queue = Later, sent = lists:foldr(Send, Relay#relay.sent, Now)}.
 
@@ -183,7 +174,8 @@ send_queue(#relay{wrapper = {open, Wrapper, _}, line = Line, target = Target} = 
 find(PauseMs, #relay{id = Id} = Relay) ->
     Self = self(),
     Offer = fun(Wrapper) ->
-                    Self ! {?TAG, {found, self(), Wrapper}},
+                    Birth = quorate_birth:ask(Id, Wrapper, ?ROUTE_MS),
+                    Self ! {?TAG, {found, self(), Wrapper, Birth}},
                     receive {?TAG, done} -> ok after ?FIND_MS -> ok end
             end,
     search(fun() ->
@@ -228,6 +220,10 @@ without_wrapper(Relay) ->
 
 searched({ok, ok}, _, Relay) ->
     next(Relay);
+searched({probed, HasAnswered}, _, #relay{order = Order} = Relay) ->
+    release(with_order(quorate_tree_relay_order:probed(HasAnswered, Order), Relay));
+searched({born, Birth, #{epoch := Epoch} = Sandbox}, Last, Relay) ->
+    searched({exists, Sandbox}, Last, identify(Birth, Relay#relay{epoch = Epoch}));
 searched({exists, #{pid := Wrapper}}, _, #relay{wrapper = none} = Relay) when is_pid(Wrapper) ->
     next(watch(Wrapper, Relay));
 searched({exists, #{status := Status}}, _, Relay) when Status =:= sleeping; is_tuple(Status) ->
@@ -264,6 +260,10 @@ refuse(Select, Reason, #relay{id = Id, queue = Queue} = Relay) ->
 answered({?TAG, {ok, _}}, #mail{asker = {flush, _}} = Mail, Relay) ->
     ok = quorate_tree_relay_mail:answer(Mail, ok),
     Relay;
+answered({?TAG, {ok, _}}, #mail{action = find} = Mail, #relay{id = Id} = Relay)
+  when Relay#relay.succession =/= none ->
+    ok = quorate_tree_relay_mail:fail(Mail, replaced, Id),
+    Relay;
 answered({?TAG, {ok, _}}, #mail{action = find}, #relay{life = {stopping, _}} = Relay) ->
     Relay; % the caller asks the next relay
 answered({?TAG, {ok, Value}}, #mail{action = find} = Mail, Relay) ->
@@ -280,8 +280,7 @@ answered({?TAG, {stopped, Reply, IsFinal}}, Mail, #relay{stopped = Stopped} = Re
 %% would roll the tree back, so the save is a second request.
 answered({?TAG, {error, {ended, Why}}}, #mail{action = {stop, Reason}} = Mail, Relay)
   when Why =/= rolled_back ->
-    ok = set_status(leaving, Relay),
-    add(Mail#mail{action = {save, Reason}}, Relay#relay{life = {stopping, Reason}});
+    add(Mail#mail{action = {save, Reason}}, stopping(Reason, Relay));
 answered(Answer, Mail, #relay{id = Id} = Relay) ->
     Reason = case Answer of
                  {?TAG, {error, Why}} -> Why;
@@ -301,8 +300,6 @@ settle_stopped(Fate, #relay{id = Id, stopped = Stopped} = Relay) ->
 
 down(Ref, _, #relay{table = Ref} = Relay) ->
     leave(shutdown, Relay);
-down(Ref, _, #relay{follows = Follows} = Relay) when is_map_key(Ref, Follows) ->
-    pass(Relay#relay{follows = maps:remove(Ref, Follows)});
 down(Ref, {done, Result}, #relay{search = {_, Ref, Last}} = Relay) ->
     searched(Result, Last, Relay#relay{search = none});
 down(Ref, Crash, #relay{search = {_, Ref, _}} = Relay) ->
@@ -319,8 +316,11 @@ down(Ref, Reason, #relay{wrapper = {_, Wrapper, Ref}, sent = Sent} = Before) ->
             %% The notice can overtake answers (quorate_remote). That of a second monitor can't.
             close(Relay#relay{wrapper = {open, Wrapper, quorate_remote:monitor(Wrapper, ?TAG)}})
     end;
-down(_, _, Relay) ->
-    Relay.
+down(Ref, _, #relay{order = Order} = Relay) ->
+    case quorate_tree_relay_order:has(Ref, Order) of
+        true -> pass(Relay#relay{order = quorate_tree_relay_order:remove(Ref, Order)});
+        false -> Relay
+    end.
 
 close(#relay{wrapper = {open, Wrapper, Ref}} = Relay) ->
     later(?CLOSE_MS, closed, Relay#relay{wrapper = {closing, Wrapper, Ref}});
@@ -344,22 +344,25 @@ closed(#relay{id = Id, wrapper = {_, Wrapper, _}, sent = Sent, queue = Queue} = 
 
 next(#relay{queue = [_ | _]} = Relay) ->
     forward(Relay);
-next(#relay{search = Search, follows = Follows} = Relay) when Search =/= none; Follows =/= #{} ->
-    Relay;
-next(#relay{wrapper = none, is_looked_up = false, stopped = []} = Relay) ->
+next(#relay{wrapper = none, search = none} = Relay) ->
+    case is_following(Relay) of
+        true -> Relay;
+        false -> without_tree(Relay)
+    end;
+next(Relay) ->
+    Relay.
+
+without_tree(#relay{is_looked_up = false, stopped = []} = Relay) ->
     leaving(Relay);
-next(#relay{wrapper = none, pause = Pause} = Relay) ->
+without_tree(#relay{pause = Pause} = Relay) ->
     Max = case quorate_tree_relay_limit:is_held() of
               true -> ?PAUSE_MONITORED_MS;
               false -> ?PAUSE_MAX_MS
           end,
-    later(min(Pause, Max), look, Relay#relay{pause = min(2 * Pause, Max)});
-next(Relay) ->
-    Relay.
+    later(min(Pause, Max), look, Relay#relay{pause = min(2 * Pause, Max)}).
 
-asleep(#relay{wrapper = none, queue = [], life = serving, follows = Follows} = Relay)
-  when Follows =:= #{} ->
-    case {quorate_tree_relay_limit:is_held(), Relay} of
+asleep(#relay{wrapper = none, queue = [], life = serving} = Relay) ->
+    case {is_following(Relay) orelse quorate_tree_relay_limit:is_held(), Relay} of
         {true, _} -> next(without_offer(Relay));
         {false, #relay{offer = accepted}} -> leaving(Relay);
         {false, #relay{used_at = At}} ->
@@ -374,8 +377,8 @@ idle(Relay) -> Relay.
 
 timeout(closed, Relay) ->
     closed(Relay);
-timeout(look, #relay{id = Id, wrapper = none, search = none} = Relay) ->
-    search(fun() -> look(Id) end, Relay);
+timeout(look, #relay{id = Id, epoch = Epoch, wrapper = none, search = none} = Relay) ->
+    search(fun() -> look(Id, Epoch) end, Relay);
 timeout(leave, #relay{life = leaving, offer = accepted} = Relay) ->
     case quorate_tree_relay_limit:is_held() of
         true -> next(serving(Relay));
@@ -386,13 +389,18 @@ timeout(leave, #relay{life = leaving, former = {_, Reason}} = Relay) ->
 timeout(_, Relay) ->
     Relay.
 
-look(Id) ->
+look(Id, Known) ->
     case quorate_client:sandbox(Id, #{timeout => ?FIND_MS}) of
         {ok, #{status := {failed, ended_in_deployment}}} -> {error, not_found};
-        {ok, Sandbox} -> {exists, Sandbox};
+        {ok, #{epoch := Known} = Sandbox} -> {exists, Sandbox};
+        {ok, Sandbox} -> with_birth(quorate_birth:read(Id), Sandbox);
         {error, not_found} -> {error, not_found};
         {error, _} -> unknown
     end.
+
+with_birth({ok, Birth}, Sandbox) -> {born, Birth, Sandbox};
+with_birth({error, not_found}, _) -> {error, not_found};
+with_birth({error, _}, _) -> unknown.
 
 ticking(#relay{is_ticking = true} = Relay) ->
     Relay;
@@ -406,24 +414,27 @@ tick(#relay{wrapper = {_, Wrapper, _}, sent = Sent} = Relay) when map_size(Sent)
     ticking(Relay);
 tick(Relay) ->
     ok = quorate_route_calls:remove(self()),
-    case Relay of
-        #relay{queue = Queue, follows = Follows} when Queue =/= []; Follows =/= #{} ->
-            ticking(Relay);
-        #relay{wrapper = none, timer = none} -> ok = quorate_tree_casts:forget(), next(Relay);
+    case {Relay#relay.queue =/= [] orelse is_following(Relay), Relay} of
+        {true, _} -> ticking(Relay);
+        {_, #relay{wrapper = none, timer = none}} -> ok = quorate_tree_casts:forget(), next(Relay);
         _ -> ok = quorate_tree_casts:forget(), Relay
     end.
 
-count_down(Ref, {_, Pid, 0}, #relay{id = Id} = Relay) ->
-    ok = quorate_remote:demonitor(Ref, Pid, []),
-    logger:notice("quorate: messages to tree ~ts no longer wait for earlier casts from ~ts, and "
-                  "may overtake them", [quorate_log:text(Id), node(Pid)]),
-    down(Ref, timeout, Relay);
-count_down(Ref, {Number, Pid, Ticks}, #relay{wrapper = Wrapper, follows = Follows} = Relay) ->
-    Left = case Wrapper of
-               {open, _, _} -> min(Ticks, ?FOLLOW_TICKS) - 1;
-               _ -> Ticks - 1
-           end,
-    Relay#relay{follows = Follows#{Ref := {Number, Pid, Left}}}.
+%% The mail waits for the casts of another node.
+probe(#relay{wrapper = {open, _, _}, search = none, queue = [_ | _]} = Relay) ->
+    #relay{id = Id, target = Target} = Relay,
+    search(fun() -> {probed, quorate_tree_relay_order:probe(Id, Target)} end, Relay);
+probe(Relay) ->
+    Relay.
+
+%% A wait may have ended meanwhile, which frees some of the mail.
+release(#relay{queue = []} = Relay) -> next(Relay);
+release(Relay) -> pass(Relay).
+
+with_order(Order, #relay{id = Id} = Relay) ->
+    Relay#relay{order = quorate_tree_relay_order:overdue(Id, Order)}.
+
+is_following(#relay{order = Order}) -> not quorate_tree_relay_order:is_empty(Order).
 
 expire(#relay{id = Id, tick = Now, queue = Queue, sent = Sent} = Relay) ->
     IsOld = fun(#mail{tick = Tick}) -> Now - Tick > ?ABANDON_TICKS end,
@@ -443,23 +454,13 @@ abandon(Number, #relay{wrapper = {_, Wrapper, _}, line = Line}) ->
     ok = quorate_deployment_table:timed_out(Wrapper, ?ABANDON_TICKS * ?TICK_MS),
     quorate_remote:send(Wrapper, {?TAG, {abandoned, {Line, Number}}}).
 
-later(Ms, Purpose, Relay) ->
-    (without_timer(Relay))#relay{timer = erlang:start_timer(Ms, self(), {?TAG, Purpose})}.
-
-without_timer(#relay{timer = none} = Relay) ->
-    Relay;
-without_timer(#relay{timer = Timer} = Relay) ->
-    _ = erlang:cancel_timer(Timer),
-    Relay#relay{timer = none}.
-
 %% Internals: leaving
 
 %% Whoever monitors the pid from a lookup has to learn of the deletion, even if the name stays in
 %% use. So that relay can't be asked to stay.
 deleted(#relay{wrapper = none, is_looked_up = true, life = serving} = Relay) ->
     {_, Reason} = Relay#relay.former,
-    ok = set_status(leaving, Relay),
-    next(linger(quorate_deadline:in(?DELETED_MS), Relay#relay{life = {stopping, Reason}}));
+    next(linger(quorate_deadline:in(?DELETED_MS), stopping(Reason, Relay)));
 deleted(Relay) ->
     next(Relay).
 
@@ -468,31 +469,26 @@ linger(Until, Relay) ->
     after quorate_deadline:left(Until) -> Relay
     end.
 
-leaving(#relay{life = serving} = Relay) ->
-    ok = set_status(leaving, Relay),
-    leaving(Relay#relay{life = leaving});
-leaving(Relay) ->
-    later(?LEAVE_MS, leave, Relay).
+%% See quorate_tree_names:is_current/2.
+identity(_, #relay{succession = Succession} = Relay) when Succession =/= none ->
+    {{error, replaced}, Relay};
+identity({of_row, Row}, #relay{birth = Birth} = Relay) ->
+    case quorate_tree_relay_life:is_current(Row, Relay) of
+        true -> {{ok, current}, Relay};
+        false -> {{ok, Birth}, Relay}
+    end;
+identity({read, Known, Birth, Epoch}, #relay{birth = Known} = Relay) ->
+    identity(done, identify(Birth, Relay#relay{epoch = Epoch}));
+identity(_, Relay) ->
+    {{ok, current}, Relay}.
 
-serving(#relay{life = leaving} = Relay) ->
-    ok = set_status(serving, Relay),
-    serving(without_timer(Relay#relay{life = serving}));
-serving(Relay) ->
-    (without_offer(Relay))#relay{used_at = quorate_deadline:now_ms()}.
+identify(Birth, Before) ->
+    case quorate_tree_relay_life:identify(Birth, Before) of
+        #relay{succession = none} = Relay -> Relay;
+        Replaced -> settle_stopped(deleted, without_stale(Replaced))
+    end.
 
-%% The next look, which repeats the offer, may be minutes away.
-without_offer(#relay{offer = none} = Relay) ->
+without_stale(#relay{succession = none} = Relay) ->
     Relay;
-without_offer(#relay{used_at = At} = Relay) ->
-    ok = quorate_tree_relay_limit:withdraw(At),
-    later(?PAUSE_MONITORED_MS, look, Relay#relay{offer = none}).
-
-set_status(Status, #relay{id = Id, target = Target}) ->
-    quorate_tree_name_table:set_status({Id, Target}, Status).
-
--spec leave(term(), #relay{}) -> no_return().
-leave(Reason, Relay) ->
-    _ = without_offer(Relay),
-    ok = quorate_tree_casts:forget(),
-    ok = quorate_route_calls:remove(self()),
-    exit(Reason).
+without_stale(Relay) ->
+    refuse(fun(Mail) -> quorate_tree_relay_life:is_stale(Mail, Relay) end, not_found, Relay).

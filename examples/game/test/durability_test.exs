@@ -19,7 +19,11 @@ defmodule Game.DurabilityTest do
     end
 
     assert {:ok, %{not_carried: [], warnings: []}} =
-             Quorate.Tree.check({Game.Room, {room, think_ms: 20_000}}, [durable: true], play)
+             Quorate.Tree.check(
+               {Game.Room, {room, think_ms: 20_000}},
+               [durable: true, other_trees: false],
+               play
+             )
   end
 
   test "a move, the chat and the bot's thinking outlive a crash", %{room: room} do

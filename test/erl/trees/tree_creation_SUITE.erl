@@ -254,7 +254,8 @@ call(Id, Request) ->
 
 stored(Id) ->
     {ok, #{spec := Spec, options := Options}} = quorate_client:read(quorate, specification, [Id]),
-    {Spec, maps:remove(timeout, Options)}.
+    Unmarked = case Spec of #{} -> maps:remove(quorate_birth, Spec); _ -> Spec end,
+    {Unmarked, maps:remove(timeout, Options)}.
 
 unwrapped(Id) ->
     {ok, #{start := Start}, Options} = quorate_tree_spec:unwrap(element(1, stored(Id))),

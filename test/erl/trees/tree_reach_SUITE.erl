@@ -17,7 +17,8 @@
 
 cases() ->
     [names_below_a_fresh_server, a_fresh_root_has_names, a_restarted_child_gets_its_state_first,
-     an_adapter_stores_no_metadata, an_unknown_registry_is_reported].
+     an_adapter_stores_no_metadata, an_unknown_registry_is_reported, a_check_logs_other_trees,
+     a_check_can_spare_other_trees].
 
 %% The trace includes `Registry' only if that is loaded before the first tree.
 init_per_testcase(_, Config) ->
@@ -110,6 +111,41 @@ an_unknown_registry_is_reported(Config) ->
              ?assertEqual(length(Hints), length(quorate_server_findings:list(left_out)))
          end || {Registry, Hints} <- [{topics, []}, {future, [{[], registry_layout}]}]]
     end).
+
+a_check_logs_other_trees(Config) -> on_node(Config, fun() ->
+    [begin
+         create(ct_plant:named({via, quorate_tree, tree}, 0), #{}),
+         ct_trees:follow_log(),
+         ?assertMatch({ok, _}, quorate_tree:check(sender(Send), [], fun(_) -> ok end)),
+         ?awaitMatch(true, state([]) > 1),
+         ?assertMatch([_], logged("check/3 sends a message to the real tree tree"))
+     end || Send <- sends()]
+end).
+
+a_check_can_spare_other_trees(Config) -> on_node(Config, fun() ->
+    create(ct_plant:named({via, quorate_tree, tree}, 0), #{}),
+    [?assertMatch({ok, _}, quorate_tree:check(sender(Send), Options, fun(_) -> ok end))
+     || Send <- sends(), Options <- [[{other_trees, false}, {durable, true}],
+                                     #{other_trees => false, tree => true}]],
+    ?assertEqual(0, gen_server:call({via, quorate_tree, tree}, get, ?MS)),
+    ?assertEqual({error, {badarg, other_trees}},
+                 quorate_tree:check(server(root, 0), #{other_trees => no}, fun(_) -> ok end))
+end).
+
+sends() ->
+    Add = fun(Count) -> Count + 1 end,
+    [fun() -> gen_server:cast({via, quorate_tree, tree}, Add) end,
+     fun() -> catch gen_server:call({via, quorate_tree, tree}, add) end,
+     fun() -> quorate:cast(tree, Add) end,
+     fun() -> quorate:call(tree, add) end,
+     fun() -> quorate:call({tree, []}, add) end].
+
+sender(Send) -> server(root, fun() -> _ = Send(), 0 end).
+
+logged(Part) ->
+    receive {logged, Text} -> [Text || string:find(Text, Part) =/= nomatch] ++ logged(Part)
+    after 0 -> []
+    end.
 
 name(Key) -> {via, quorate_tree, {tree, Key}}.
 
