@@ -239,7 +239,7 @@ module_spec(Module, Args) ->
     end.
 
 given_keys(#{} = Spec) ->
-    maps:with([restart, shutdown, type, quorate_creator, quorate_parent], Spec);
+    maps:with([restart, shutdown, type, quorate_creator, quorate_birth, quorate_parent], Spec);
 given_keys({_, _, Restart, Shutdown, Type, _}) ->
     #{restart => Restart, shutdown => Shutdown, type => Type};
 given_keys({_, _, _}) -> #{}.
