@@ -77,7 +77,7 @@ whereis(Id, Naming) ->
                   Found -> Found
               end,
     case Address of
-        {ok, {_, Target}} -> remember(Id, Known, quorate_tree_names:whereis(Id, Target));
+        {ok, {_, Target}} -> remember({?MODULE, via, Id}, quorate_tree_names:whereis(Id, Target));
         error -> undefined
     end.
 
@@ -143,10 +143,9 @@ created({error, Reason}, _, _, _) ->
     {error, Reason}.
 
 existing({ok, #{start := Start}, Address}, Id, Module) ->
-    case quorate_spec:user_module(Start) =:= Module andalso confirm(Address, Module) of
-        false -> existing(not_a_tree, Id, Module);
-        ok -> {exists, relay(Address)};
-        Failure -> Failure
+    case quorate_spec:user_module(Start) of
+        Module -> if_confirmed(confirm(Address, Module), Address);
+        _ -> existing(not_a_tree, Id, Module)
     end;
 existing({error, not_found}, _, _) ->
     deleted;
@@ -156,6 +155,9 @@ existing(not_a_tree, Id, _) ->
     {error, {id_taken, Id, <<"that sandbox has another start module, or is no tree; give each kind "
                              "of process its own supervisor and prefix, or replace the "
                              "specification with change_sandbox">>}}.
+
+if_confirmed(ok, Address) -> {exists, relay(Address)};
+if_confirmed(Failure, _) -> Failure.
 
 %% The lookup also replaces a relay that is about to exit with an earlier tree of this id. Only the
 %% tree's own answer shows that it lacks the key: a later tree may be running by now.
@@ -181,10 +183,7 @@ warn_of_key(Id, Module) ->
 relay({Id, _} = Address) ->
     case quorate_tree_names:relay(Address) of
         {ok, _} ->
-            Relay = quorate_tree_names:lasting_relay(Address),
-            _ = known_relay(Id) =:= Relay
-                orelse quorate_tree_name_table:register({?MODULE, Id}, Relay),
-            {ok, Relay};
+            {ok, remember({?MODULE, Id}, quorate_tree_names:lasting_relay(Address))};
         {error, Reason} ->
             {error, Reason}
     end.
@@ -197,11 +196,14 @@ via_address(Id, {ok, #{type := supervisor}, _}) -> {ok, {Id, {child, []}}};
 via_address(_, {ok, _, Address}) -> {ok, Address};
 via_address(_, _) -> error.
 
-remember(Id, Known, Relay) when is_pid(Relay), Relay =/= Known ->
-    _ = quorate_tree_name_table:register({?MODULE, via, Id}, Relay),
-    Relay;
-remember(_, _, Result) ->
-    Result.
+remember(_, undefined) ->
+    undefined;
+remember(Name, Relay) ->
+    _ = case quorate_tree_name_table:holder(Name) of
+            undefined -> quorate_tree_name_table:register(Name, Relay);
+            _ -> no
+        end,
+    Relay.
 
 %% Internals: stops
 
@@ -215,9 +217,13 @@ ask_sandbox_of(Pid) ->
     end.
 
 stop(Id, Given) ->
-    Pids = lists:usort([known_relay(Id) | Given]),
-    case quorate_tree_checking:reach(Id) =:= ok andalso quorate:stop_sandbox(Id) of
-        false -> {error, not_found};
+    case quorate_tree_checking:reach(Id) of
+        ok -> delete(Id, lists:usort([known_relay(Id) | Given]));
+        Refused -> Refused
+    end.
+
+delete(Id, Pids) ->
+    case quorate:stop_sandbox(Id) of
         ok -> lists:foreach(fun await_exit/1, Pids);
         {error, Reason} -> {error, Reason}
     end.
@@ -242,14 +248,19 @@ await_exit(Relay, _) ->
 
 %% Internals: listings
 
-%% Each page has its own timeout, since there may be millions of sleepers.
 with_children(Naming, Fun) ->
+    case quorate_tree_checking:may_reach() of
+        true -> with_listed(Naming, Fun);
+        false -> Fun([])
+    end.
+
+%% Each page has its own timeout, since there may be millions of sleepers.
+with_listed(Naming, Fun) ->
     Options = #{prefix => quorate_supervisor_naming:prefix(Naming), limit => ?PAGE,
                 consistency => linearizable},
     Pages = quorate_pagination:new(fun quorate_client:sandboxes/1, id, Options),
     Add = fun(Page, Children) -> lists:foldl(fun add_child/2, Children, Page) end,
-    case quorate_tree_checking:may_reach() andalso quorate_pagination:fold(Add, [], Pages) of
-        false -> Fun([]);
+    case quorate_pagination:fold(Add, [], Pages) of
         {error, Reason} -> {error, Reason};
         Reversed -> Fun(lists:reverse(Reversed))
     end.

@@ -562,11 +562,13 @@ put_birth(Id, Birth) ->
 
 -spec birth(quorate:id()) -> pos_integer() | unmarked | unknown.
 birth(Id) ->
-    case [atomics:get(Counters, ?BIRTH) || {ok, Counters} <- [counters(Id)]] of
-        [] -> unknown;
-        [0] -> unmarked;
-        [Birth] -> Birth
+    case counters(Id) of
+        {ok, Counters} -> to_birth(atomics:get(Counters, ?BIRTH));
+        error -> unknown
     end.
+
+to_birth(0) -> unmarked;
+to_birth(Birth) -> Birth.
 
 -spec tree(quorate:any_id()) -> tree() | none.
 tree(Id) ->

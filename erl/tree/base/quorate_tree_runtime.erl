@@ -87,15 +87,14 @@ callers(Pid) ->
 %% @doc Returns the local parent of a local process. If that has exited, `proc_lib' may know more.
 -spec living_ancestor(pid()) -> pid() | none.
 living_ancestor(Pid) ->
-    IsAlive = fun(Each) -> is_pid(Each) andalso node(Each) =:= node() andalso is_process_alive(Each)
-              end,
-    case [Parent || {parent, Parent} <- [process_info(Pid, parent)], IsAlive(Parent)] of
-        [Parent] ->
-            Parent;
-        [] ->
-            Older = [process(Each) || Listed <- [in_dictionary('$ancestors', Pid)], is_list(Listed),
-                                      Each <- Listed],
-            hd([Each || Each <- Older, IsAlive(Each)] ++ [none])
+    case process_info(Pid, parent) of
+        {_, Parent} ->
+            case is_alive(Parent) of
+                true -> Parent;
+                false -> first_alive(in_dictionary('$ancestors', Pid))
+            end;
+        undefined ->
+            none
     end.
 
 -spec in_dictionary(Key :: atom(), Process :: term()) -> term() | undefined.
@@ -185,8 +184,17 @@ closed_port() ->
 
 %% Internals
 
-process(Name) when is_atom(Name) -> whereis(Name);
-process(Pid) -> Pid.
+is_alive(Pid) -> is_pid(Pid) andalso node(Pid) =:= node() andalso is_process_alive(Pid).
+
+first_alive([Name | Rest]) when is_atom(Name), Name =/= undefined ->
+    first_alive([whereis(Name) | Rest]);
+first_alive([Pid | Rest]) ->
+    case is_alive(Pid) of
+        true -> Pid;
+        false -> first_alive(Rest)
+    end;
+first_alive(_) ->
+    none.
 
 is_hidden(Pid, Place, Value) ->
     ok = delete_rows(Pid, Place, Value),

@@ -491,4 +491,4 @@ identify(Birth, Before) ->
 without_stale(#relay{succession = none} = Relay) ->
     Relay;
 without_stale(Relay) ->
-    refuse(fun(Mail) -> quorate_tree_relay_life:is_stale(Mail, Relay) end, not_found, Relay).
+    refuse(fun(Mail) -> quorate_tree_stale_mail:is_stale(Mail, Relay) end, not_found, Relay).

@@ -13,13 +13,12 @@
 -module(quorate_tree_relay_life).
 
 -export([leaving/1, serving/1, stopping/2, without_offer/1, leave/2, later/3, without_timer/1]).
--export([identify/2, is_current/2, retire/1, note_call/1, is_stale/2]).
+-export([identify/2, is_current/2, retire/1]).
 
 -include("../quorate_tree.hrl").
 -include("quorate_tree_relay.hrl").
 
 -define(LEAVE_MS, 1000).
--define(LAST_CALL, '$quorate_last_name_call').
 
 -spec leaving(#relay{}) -> #relay{}.
 leaving(#relay{life = serving} = Relay) ->
@@ -93,29 +92,7 @@ retire(#relay{id = Id, target = Target, former = {_, Reason}, queue = []} = Rela
     ok = quorate_tree_name_table:retire({Id, Target}),
     Relay#relay{succession = retired, life = {stopping, Reason}}.
 
-%% @doc For a process that is about to call a name of this tree. Its call looks like one to the pid.
--spec note_call(quorate:id()) -> ok.
-note_call(Id) ->
-    _ = put(?LAST_CALL, {Id, erlang:monotonic_time()}),
-    ok.
-
-%% @doc Returns whether mail is meant for the deleted tree. A call to the name that began while that
-%% tree still got mail may fail too, since the name was free in between. Only a caller that isn't
-%% waiting may have sent a request to this name before one to another.
--spec is_stale(#mail{}, #relay{}) -> boolean().
-is_stale(#mail{asker = {call, _}, sender = Caller}, #relay{id = Id, reached_at = Reached}) ->
-    case quorate_tree_runtime:in_dictionary(?LAST_CALL, Caller) of
-        {Id, At} -> At < Reached;
-        {_, At} -> At < Reached orelse is_waiting(Caller);
-        undefined -> true
-    end;
-is_stale(#mail{asker = Asker, sender = Sender}, _) ->
-    Asker =:= none andalso Sender =:= unknown.
-
 %% Internals
-
-is_waiting(Caller) ->
-    process_info(Caller, current_function) =:= {current_function, quorate_tree_otp:call_function()}.
 
 set_status(_, #relay{succession = retired}) ->
     ok;

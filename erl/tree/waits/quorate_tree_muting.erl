@@ -104,7 +104,11 @@ unmute() ->
 
 %% @doc Reports a registry in which the server couldn't be hidden during its start.
 -spec hints() -> [quorate_tree_value:problem()].
-hints() -> [{registry_layout, [Registry]} || Registry <- [get(?UNKNOWN)], Registry =/= undefined].
+hints() ->
+    case get(?UNKNOWN) of
+        undefined -> [];
+        Registry -> [{registry_layout, [Registry]}]
+    end.
 
 %% Internals
 

@@ -178,37 +178,36 @@ a_node_without_the_supervisor(Config) ->
     ok = on(?config(a, Config), fun() -> terminate_child(rooms, 9) end).
 
 %% The sender moves while its casts wait for the receiver, and then casts from its next node.
-casts_outlast_a_slow_terminate(Config) ->
-    Leaver = worker(leaver, Config),
-    Home = node_of(bare, Config),
-    on(Leaver, fun() ->
-        [begin
-             {ok, _} = quorate:create_sandbox(id(Id), #{start => spec(Id), shutdown => 20000},
-                                              ?WAIT#{tree => true}),
-             {ok, _} = quorate:move_sandbox(id(Id), node(), ?WAIT)
-         end || Id <- [sender, receiver]],
-        [ok = quorate:cordon(node_of(Name, Config)) || Name <- [a, b]],
-        ok = call(receiver, {linger, ?TERMINATE_MS}),
-        ok = call(sender, {count, receiver}),
-        Relay = erpc:call(Home, quorate_tree, whereis_name, [id(receiver)]),
-        ?awaitMatch([_ | _], call(receiver, notes)),
-        ok = application:stop(quorate),
-        ?assert(erpc:call(Home, erlang, is_process_alive, [Relay]))
-    end),
-    on(?config(bare, Config), fun() ->
-        Sent = call(sender, stop_counting),
-        ?awaitMatch(Sent, length(call(receiver, notes))),
-        ?assertEqual(lists:seq(1, Sent), call(receiver, notes)),
-        ok = call(receiver, {linger, 0}),
-        [ok = quorate:stop_sandbox(id(Id)) || Id <- [sender, receiver]],
-        [ok = quorate:uncordon(node_of(Name, Config)) || Name <- [a, b]]
-    end).
+casts_outlast_a_slow_terminate(Config) -> on(?config(bare, Config), fun() ->
+    Old = node_of(a, Config),
+    Home = node(),
+    Move = fun(Id, Node) -> {ok, _} = quorate:move_sandbox(id(Id), Node, ?WAIT) end,
+    [begin
+         {ok, _} = quorate:create_sandbox(id(Id), #{start => spec(Id), shutdown => 20000},
+                                          ?WAIT#{tree => true}),
+         Move(Id, Old)
+     end || Id <- [sender, receiver]],
+    ok = call(receiver, {linger, self()}),
+    ok = call(sender, {count, receiver}),
+    _ = quorate_tree:whereis_name(id(receiver)),
+    follow_notices(),
+    Moving = ct_trees:async(fun() -> Move(receiver, Home) end),
+    _ = ct_trees:reached(),
+    Before = call(sender, count),
+    ?awaitMatch(true, call(sender, count) > Before),
+    Move(sender, Home),
+    ct_trees:result(Moving),
+    Sent = call(sender, stop_counting),
+    ?awaitMatch(Sent, length(call(receiver, notes))),
+    ?assertEqual([], logged("no longer wait")),
+    ?assertEqual(lists:seq(1, Sent), call(receiver, notes)),
+    [ok = quorate:stop_sandbox(id(Id)) || Id <- [sender, receiver]]
+end).
 
 %% Its watcher never exits.
 a_frozen_node_delays_briefly(Config) -> on(?config(a, Config), fun() ->
     {ok, Pid} = open(10),
-    ct_trees:follow_log(),
-    ok = logger:set_primary_config(level, notice),
+    follow_notices(),
     ok = quorate_tree_casts:follow([{{id(10), {name, id(10)}}, ct_waits:member()}]),
     ?assertEqual(1, gen_server:call(Pid, add, 20000)),
     ct_trees:await_log("no longer wait for earlier casts"),
@@ -238,7 +237,8 @@ init(Result) -> Result.
 handle_call(add, _, {Count, Notes}) -> {reply, Count + 1, {Count + 1, Notes}};
 handle_call(notes, _, {_, Notes} = State) -> {reply, lists:reverse(Notes), State};
 handle_call(wait, From, State) -> _ = put('$waiting', From), {noreply, State};
-handle_call({linger, Ms}, _, State) -> _ = put(linger, Ms), {reply, ok, State};
+handle_call({linger, Pid}, _, State) -> _ = put('$linger', Pid), {reply, ok, State};
+handle_call(count, _, {Count, _} = State) -> {reply, Count, State};
 handle_call({count, To}, _, State) -> _ = put(to, To), self() ! count, {reply, ok, State};
 handle_call(stop_counting, _, {Count, _} = State) -> _ = erase(to), {reply, Count, State}.
 
@@ -257,7 +257,11 @@ handle_info(count, {Count, Notes} = State) ->
             {noreply, {Count + 1, Notes}}
     end.
 
-terminate(_, _) -> timer:sleep(case get(linger) of undefined -> 0; Ms -> Ms end).
+terminate(_, _) ->
+    case get('$linger') of
+        undefined -> ok;
+        Test -> Test ! {reached, self()}, timer:sleep(?TERMINATE_MS)
+    end.
 
 %% Helpers
 
@@ -288,6 +292,15 @@ unnoticed(Relay, IsAsleep, Fun) ->
     true = erlang:suspend_process(Relay),
     _ = IsAsleep andalso ct_releases:sleep(Id),
     try Fun() after erlang:resume_process(Relay) end.
+
+follow_notices() ->
+    ct_trees:follow_log(),
+    ok = logger:set_primary_config(level, notice).
+
+logged(Part) ->
+    receive {logged, Text} -> [Text || string:find(Text, Part) =/= nomatch] ++ logged(Part)
+    after 0 -> []
+    end.
 
 starts() -> receive started -> [started | starts()] after 0 -> [] end.
 
