@@ -488,7 +488,5 @@ identify(Birth, Before) ->
         Replaced -> settle_stopped(deleted, without_stale(Replaced))
     end.
 
-without_stale(#relay{succession = none} = Relay) ->
-    Relay;
 without_stale(Relay) ->
     refuse(fun(Mail) -> quorate_tree_stale_mail:is_stale(Mail, Relay) end, not_found, Relay).
