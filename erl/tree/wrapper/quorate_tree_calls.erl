@@ -174,9 +174,9 @@ find_holder(Target, Index) ->
     case {Holder, below_fresh(Holder, Index)} of
         {{Pid, Value}, _} when is_map_key({?TAG, Pid}, Index) ->
             {ok, hd(map_get({?TAG, Pid}, Index)), Value};
-        {_, [Found]} ->
+        {_, {ok, _, _} = Found} ->
             Found;
-        {_, []} ->
+        {_, {error, no_child}} ->
             case find(quorate_tree_relay_protocol:child(Target), Index) of
                 restarting -> restarting;
                 _ -> {error, no_child}
@@ -191,27 +191,36 @@ find(Child, Index) ->
                 false -> restarting
             end;
         [] ->
-            hd([Found || Holder <- holders(Child), Found <- below_fresh(Holder, Index)]
-               ++ [{error, no_child}]);
+            below_fresh(holder(Child), Index);
         _ ->
             {error, ambiguous}
     end.
 
-holders(Name) when is_atom(Name) ->
-    [{Pid, undefined} || Pid <- [whereis(Name)], is_pid(Pid)];
-holders({Scope, Key}) ->
-    Names = [{name, {Id, Key}} || {ok, Id} <- [quorate_tree_names:id(Scope)]],
-    lists:map(fun quorate_tree_relay_protocol:holder/1,
-              Names ++ [{key, Scope, Key} || is_atom(Scope)]);
-holders(Name) ->
-    [quorate_tree_relay_protocol:holder({name, Id}) || {ok, Id} <- [quorate_tree_names:id(Name)]].
+holder({Scope, Key}) ->
+    case tree_name(Scope, fun(Id) -> {Id, Key} end) of
+        none when is_atom(Scope) -> quorate_tree_relay_protocol:holder({key, Scope, Key});
+        Holder -> Holder
+    end;
+holder(Name) ->
+    case is_atom(Name) andalso is_pid(whereis(Name)) of
+        true -> {whereis(Name), undefined};
+        false -> tree_name(Name, fun(Id) -> Id end)
+    end.
+
+tree_name(AnyId, ToName) ->
+    case quorate_tree_names:id(AnyId) of
+        {ok, Id} -> quorate_tree_relay_protocol:holder({name, ToName(Id)});
+        error -> none
+    end.
 
 %% A fresh server is never asked for its children. They get no state, so they needn't wait for one.
-below_fresh({Pid, Value}, Index) when not is_map_key({?TAG, Pid}, Index) ->
-    [{ok, {Pid, Kind =/= plain}, Value}
-     || is_fresh(Pid, Index, ?DEPTH_MAX), {Kind, _} <- [quorate_tree_otp:kind(Pid)]];
+below_fresh({Pid, Value}, Index) when is_pid(Pid), not is_map_key({?TAG, Pid}, Index) ->
+    case {is_fresh(Pid, Index, ?DEPTH_MAX), quorate_tree_otp:kind(Pid)} of
+        {true, {Kind, _}} -> {ok, {Pid, Kind =/= plain}, Value};
+        _ -> {error, no_child}
+    end;
 below_fresh(_, _) ->
-    [].
+    {error, no_child}.
 
 %% The nearest known ancestor decides. Only the root's start function runs in this process.
 is_fresh(_, _, 0) ->
@@ -230,9 +239,11 @@ index(Tree) ->
     Names = [{Name, address(Proc)}
              || {Path, #proc{pid = Pid} = Proc} <- quorate_tree_walk:list(Tree),
                 node(Pid) =:= node(),
-                Name <- [{?TAG, fresh, Pid} || Proc#proc.rule =:= fresh]
-                        ++ [{?TAG, Pid} | quorate_tree_walk:names(Path, Proc)]],
+                Name <- own_keys(Proc) ++ quorate_tree_walk:names(Path, Proc)],
     maps:groups_from_list(fun({Name, _}) -> Name end, fun({_, Address}) -> Address end, Names).
+
+own_keys(#proc{pid = Pid, rule = fresh}) -> [{?TAG, Pid}, {?TAG, fresh, Pid}];
+own_keys(#proc{pid = Pid}) -> [{?TAG, Pid}].
 
 address(#proc{pid = Pid, first = #{behaviour := other}}) -> {Pid, false};
 address(#proc{pid = Pid, kind = Kind}) -> {Pid, Kind =/= plain}.
