@@ -36,7 +36,7 @@
                  | {outbox, outbox_request()}
                  | {time, quorate_clock:kind(), UnixMs :: integer()}
                  | {tree, changed | crashed | call_failed | root_exited | message_set_aside
-                          | {code_change_skipped, binary()}
+                          | blocked | {code_change_skipped, binary()}
                           | {has_work | cannot_save | starts_slowly, boolean()}
                           | {binary(), binary(), binary(), quorate_node_table:wake()}}
                  | {had_outage, quorate:epoch()} | {loading, boolean()}
@@ -159,7 +159,7 @@ is_message({tree, {has_work, HasWork}}, _) -> is_boolean(HasWork);
 is_message({tree, {cannot_save, IsFailing}}, _) -> is_boolean(IsFailing);
 is_message({tree, {starts_slowly, IsSlow}}, _) -> is_boolean(IsSlow);
 is_message({tree, Event}, _) ->
-    lists:member(Event, [crashed, call_failed, root_exited, changed, message_set_aside]);
+    lists:member(Event, [crashed, call_failed, root_exited, changed, blocked, message_set_aside]);
 is_message({firing, Key}, _) -> is_binary(Key);
 is_message({failed, Kind}, _) -> lists:member(Kind, [failed_calls, failed_checkpoints, no_code]);
 %% Names the keys, so that their atoms exist before such a frame is decoded.

@@ -10,7 +10,7 @@
 -module(quorate_throttle).
 -behaviour(gen_server).
 
--export([start_link/1, ask/1, done/1, run/3, summary/0]).
+-export([start_link/1, ask/1, ask/2, done/1, run/3, summary/0]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 
 -export_type([ticket/0]).
@@ -44,6 +44,12 @@ start_link(Kind) ->
 %% throttle exits, and at once where none runs.
 -spec ask(saves) -> ticket().
 ask(saves) -> ask(saves, bulk).
+
+-spec ask(kind(), urgency()) -> ticket().
+ask(Kind, Urgency) ->
+    Ticket = erlang:monitor(process, name(Kind), [{alias, reply_demonitor}, {tag, ?MODULE}]),
+    ok = gen_server:cast(name(Kind), {ask, Ticket, self(), Urgency}),
+    Ticket.
 
 %% @doc Ends the turn of a save, or the wait for it, and flushes its message. The caller's exit has
 %% the same effect.
@@ -111,11 +117,6 @@ name(restores) -> quorate_restore_throttle.
 
 finding(saves) -> saves_behind;
 finding(restores) -> restores_behind.
-
-ask(Kind, Urgency) ->
-    Ticket = erlang:monitor(process, name(Kind), [{alias, reply_demonitor}, {tag, ?MODULE}]),
-    ok = gen_server:cast(name(Kind), {ask, Ticket, self(), Urgency}),
-    Ticket.
 
 done(Kind, Ticket) ->
     true = erlang:demonitor(Ticket, [flush]),

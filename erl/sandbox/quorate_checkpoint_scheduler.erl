@@ -3,7 +3,8 @@
 %% @doc The checkpoints of one sandbox: periodic, requested and final. This is a part of the
 %% sandbox's process. Each checkpoint runs in a short-lived process, the saver, so that a child
 %% that doesn't answer delays no stop. There is at most one saver at a time. A periodic checkpoint
-%% first waits for its turn at {@link quorate_throttle}.
+%% first waits for its turn at {@link quorate_throttle}. While a tree keeps the saver waiting for a
+%% slow callback, others get that turn, and the saver takes a new one before it encodes the state.
 %%
 %% A durable tree reports its changes. Its next checkpoint is then due once `pause' has passed since
 %% the start of the last one, and is repeated until it succeeds.
@@ -16,7 +17,7 @@
 -export([new/2, configure/2, take_over/2, is_automatic/1, has_callback/1]).
 -export([handle/4, request/4, cancel/2, follow/2, started/1, add_losses/2]).
 -export([start_final/4, is_in_callback/1, final/2, take/2, acknowledged/3]).
--export([changed/1]).
+-export([changed/1, blocked/1]).
 
 -export_type([checkpoints/0]).
 
@@ -108,8 +109,17 @@ handle({timeout, Timer, checkpoint}, _, Watch, #checkpoints{timer = Timer} = Che
     {ok, Watch, schedule(ask_for_turn(end_overdue(Checkpoints)))};
 handle({?MODULE, changed}, _, Watch, Checkpoints) ->
     {ok, Watch, hasten(Checkpoints#checkpoints{has_changes = true})};
+handle({?MODULE, blocked}, _, Watch, Checkpoints) ->
+    {ok, Watch, give_up_turn(Checkpoints)};
+handle({?MODULE, wants_turn}, _, Watch,
+       #checkpoints{saver = {_, _, _}, ticket = undefined} = Checkpoints) ->
+    {ok, Watch, Checkpoints#checkpoints{ticket = quorate_throttle:ask(saves, awaited)}};
 handle({quorate_idle_monitor, changed}, _, Watch, #checkpoints{is_parked = true} = Checkpoints) ->
     {ok, quorate_idleness:unpark(Watch), ask_for_turn(Checkpoints)};
+handle({quorate_throttle, Ticket, _, _, _}, _, Watch,
+       #checkpoints{ticket = Ticket, saver = {Pid, _, _}} = Checkpoints) ->
+    Pid ! {?MODULE, has_turn},
+    {ok, Watch, Checkpoints};
 handle({quorate_throttle, Ticket, _, _, _}, Child, Watch,
        #checkpoints{ticket = Ticket} = Checkpoints) ->
     start(Child, Watch, Checkpoints);
@@ -133,11 +143,11 @@ acknowledged(Id, {Epoch, Seq}, State) ->
 
 %% @doc Tells the process of a sandbox that its durable tree has a change to save.
 -spec changed(quorate:id()) -> ok.
-changed(Id) ->
-    case quorate_node_table:sandbox(Id) of
-        {ok, Sandbox, _} -> Sandbox ! {?MODULE, changed}, ok;
-        error -> ok
-    end.
+changed(Id) -> tell(Id, changed).
+
+%% @doc Tells the process of a sandbox that a snapshot of its tree waits for the user's code.
+-spec blocked(quorate:id()) -> ok.
+blocked(Id) -> tell(Id, blocked).
 
 %% @doc Suspends or resumes the periodic checkpoints, after any change of the watch.
 -spec follow(quorate_idleness:watch(), checkpoints()) -> checkpoints().
@@ -220,6 +230,12 @@ take(Child, #checkpoints{config = Config}) ->
         #{state => undefined, why => checkpoint_timeout}
     end.
 
+tell(Id, Event) ->
+    case quorate_node_table:sandbox(Id) of
+        {ok, Sandbox, _} -> Sandbox ! {?MODULE, Event}, ok;
+        error -> ok
+    end.
+
 %% Internals: in the sandbox's process
 
 %% The next checkpoint finds the others again, if they remain.
@@ -274,6 +290,13 @@ end_turn(#checkpoints{ticket = undefined} = Checkpoints) ->
 end_turn(#checkpoints{ticket = Ticket} = Checkpoints) ->
     ok = quorate_throttle:done(Ticket),
     Checkpoints#checkpoints{ticket = undefined}.
+
+give_up_turn(#checkpoints{saver = {Pid, _, _}, ticket = Ticket} = Checkpoints)
+  when Ticket =/= undefined ->
+    Pid ! {?MODULE, has_no_turn},
+    end_turn(Checkpoints);
+give_up_turn(Checkpoints) ->
+    Checkpoints.
 
 %% A callback that never returns would prevent all further checkpoints.
 end_overdue(#checkpoints{saver = {Pid, _, Overdue}} = Checkpoints) ->
@@ -393,9 +416,10 @@ save(Child, Tree, Timeout, #checkpoints{id = Id} = Checkpoints) ->
 save(Child, Tree, Timeout, MayPatch,
      #checkpoints{id = Id, epoch = Epoch, config = Config, saved = Saved}) ->
     Mark = quorate_writer:mark(Id, Epoch),
-    try quorate_checkpoint_timers:read(Id, Timeout(),
-                                       fun() -> read(Child, Tree, Config, Timeout()) end) of
+    Read = fun() -> ok = renew_turn(Id, 0), read(Child, Tree, Config, Timeout()) end,
+    try quorate_checkpoint_timers:read(Id, Timeout(), Read, fun() -> blocked(Id) end) of
         {{Value, Omitted, Acknowledged}, Timers} ->
+            ok = renew_turn(Id, 0),
             Digest = digest({Value, Omitted}),
             Latest = quorate_writer:mark(Id, Epoch),
             if
@@ -417,6 +441,15 @@ save(Child, Tree, Timeout, MayPatch,
         exit:{{badarg, _} = TooLarge, {_, read_wrapper, _}} -> {error, TooLarge};
         exit:{restarting, _} = Restarting -> {error, Restarting};
         Class:Reason:Stack -> {error, {Class, Reason, lists:sublist(Stack, 3)}}
+    end.
+
+%% It has waited in the queue before, so it comes first. The sandbox kills a saver that is overdue.
+renew_turn(Id, Ms) ->
+    receive
+        {?MODULE, has_no_turn} -> ok = tell(Id, wants_turn), renew_turn(Id, infinity);
+        {?MODULE, has_turn} -> renew_turn(Id, 0)
+    after Ms ->
+        ok
     end.
 
 %% Its next call then needs no write, unless it changes something.

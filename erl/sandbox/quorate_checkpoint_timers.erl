@@ -8,13 +8,18 @@
 %% the cut is from just before it.
 -module(quorate_checkpoint_timers).
 
--export([read/3]).
+-export([read/4]).
+
+-dialyzer({no_improper_lists, [probe/4, await_probe/4]}).
+
+-define(LOOK_MS, 20).
 
 %% @doc Runs the function that reads the state, in the process that saves it. Exits with `{timeout,
-%% _}' if the writer or the receiver doesn't answer.
--spec read(quorate:id(), Timeout :: pos_integer(), fun(() -> Result)) ->
+%% _}' if the writer or the receiver doesn't answer. `OnBlocked' runs if a callback of the
+%% receiver keeps it waiting.
+-spec read(quorate:id(), Timeout :: pos_integer(), fun(() -> Result), fun(() -> ok)) ->
           {Result, quorate_timers:changes()}.
-read(Id, Timeout, Read) ->
+read(Id, Timeout, Read, OnBlocked) ->
     case quorate_chain_writer:receiver(Id, Timeout) of
         none ->
             {Read(), #{}};
@@ -23,7 +28,7 @@ read(Id, Timeout, Read) ->
             Probe = fun() -> Saver ! {?MODULE, quorate_chain_writer:cut(Writer)}, ok end,
             ok = case is_pid(Receiver)
                      andalso quorate_process_kind:of_process(Receiver) =:= server of
-                     true -> probe(Receiver, Probe, Timeout);
+                     true -> probe(Receiver, Probe, Timeout, OnBlocked);
                      false -> Probe()
                  end,
             Result = quorate_checkpoint:with_probe(Receiver, Probe, Read),
@@ -34,9 +39,25 @@ read(Id, Timeout, Read) ->
 
 %% Internals
 
-probe(Receiver, Probe, Timeout) ->
-    _ = sys:replace_state(Receiver, fun(State) -> ok = Probe(), State end, Timeout),
-    ok.
+probe(Receiver, Probe, Timeout, OnBlocked) ->
+    Alias = erlang:monitor(process, Receiver, [{alias, reply_demonitor}]),
+    Request = {replace_state, fun(State) -> ok = Probe(), State end},
+    Receiver ! {system, {self(), [alias | Alias]}, Request},
+    await_probe(Alias, Receiver, {?LOOK_MS, quorate_deadline:in(Timeout)}, OnBlocked).
+
+%% It exits as `sys:replace_state/3' does. The looks become rarer.
+await_probe(Alias, Receiver, {Ms, Until}, OnBlocked) ->
+    receive
+        {[alias | Alias], _} -> ok;
+        {'DOWN', Alias, process, _, Reason} -> exit({Reason, {sys, replace_state, [Receiver]}})
+    after min(Ms, quorate_deadline:left(Until)) ->
+        ok = case {quorate_deadline:left(Until), quorate_process_kind:is_blocked(Receiver)} of
+                 {0, _} -> exit({timeout, {sys, replace_state, [Receiver]}});
+                 {_, true} -> OnBlocked();
+                 {_, false} -> ok
+             end,
+        await_probe(Alias, Receiver, {2 * Ms, Until}, OnBlocked)
+    end.
 
 last_cut(Last) ->
     receive {?MODULE, Cut} -> last_cut(Cut)

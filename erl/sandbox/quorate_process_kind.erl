@@ -6,7 +6,7 @@
 %% there. So the exports of that module decide, and otherwise the bottom of the call stack.
 -module(quorate_process_kind).
 
--export([of_process/1, is_behaviour_now/1, own_links/1]).
+-export([of_process/1, is_behaviour_now/1, is_blocked/1, own_links/1]).
 
 -export_type([kind/0]).
 
@@ -47,6 +47,17 @@ is_behaviour_now(Pid) ->
             end;
         Kind ->
             Kind =:= server
+    end.
+
+%% @doc Returns whether a local server waits although it has mail. Then it is inside a callback,
+%% rather than short of CPU time.
+-spec is_blocked(pid()) -> boolean().
+is_blocked(Pid) when node(Pid) =/= node() ->
+    false;
+is_blocked(Pid) ->
+    case process_info(Pid, [status, message_queue_len]) of
+        [{_, waiting}, {_, Count}] -> Count > 0;
+        _ -> false
     end.
 
 %% @doc Returns the links of a process of the caller's sandbox. Any other process isn't asked for

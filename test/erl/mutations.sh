@@ -265,6 +265,37 @@ try read_trusts_a_failed_write $changes 's/note(Wrapper#wrapper{is_acknowledged 
     tree_read_safety_SUITE after_a_failed_write
 try read_needs_no_lease $changes 's/not quorate_tree_host:has_lease(.*;/Wrapper =:= none;/' \
     tree_read_safety_SUITE without_a_lease
+# name, what sed changes, case
+try_shortcut() {
+    try "shortcut_misses_$1" erl/tree/process/quorate_tree_baseline.erl "$2" tree_shortcut_SUITE "$3"
+}
+try_shortcut the_state 's/^    State =:= Baseline#baseline.state/    State =:= State/' the_state
+try_shortcut the_dictionary '/andalso dictionary() =:=/d' the_dictionary
+try_shortcut the_seed '/andalso seed() =:=/d' the_generator
+try_shortcut labels '/andalso quorate_tree_extras:labels() =:=/d' a_label
+try_shortcut trap_exit 's/andalso traps_exits() =:= .*/andalso true./' trapping_exits
+try_shortcut the_trace 's/^    Known =:= Baseline#baseline.known/    Baseline =:= Baseline/' a_new_timer
+try_shortcut repeats '/andalso quorate_tree_repeats:verdicts/d' a_repeated_message
+try_shortcut a_new_timeout 's/Events#events.loop =:= none/Events =:= Events/' a_timeout
+try_shortcut links 's/\[links, registered_name\])/[registered_name])/' a_link
+try_shortcut the_name 's/\[links, registered_name\])/[links])/' a_name
+try_shortcut monitors '/andalso monitors() =:=/d' a_monitor_that_has_fired
+try_shortcut a_fired_timer 's/is_running\/1, maps:to_list(Waits)/is_running\/1, []/' a_timer_that_has_fired
+try_shortcut a_tick '/andalso quorate_deadline:now_ms() </d' a_tick
+try_shortcut new_work '/andalso not quorate_tree_work_table:has_started/d' a_spawned_process
+try_shortcut a_new_table '/andalso quorate_table_index:owned/d' a_table
+try_shortcut a_given_table '/andalso not quorate_table_index:is_owner/d' a_table_of_the_wrapper
+try_shortcut mail 's/^        andalso has_no_mail()/        andalso true/' mail
+try_shortcut the_token 's/^        #baseline{token = Token} = Baseline ->/        #baseline{} = Baseline ->/' \
+    a_reading_that_was_discarded
+try_shortcut a_lost_hook 's/ok = quorate_tree_hook:install(self()), unknown/compare_all(Baseline, State)/' \
+    a_missing_hook
+try_shortcut the_next_cast '/quorate_tree_activity:was_same/d' a_cast
+try_shortcut ended_work 's/has(work, Items)/has(none, Items)/' the_end_of_work
+try_shortcut an_ended_timeout 's/has(timeout, Items)/has(none, Items)/' a_timeout
+try_shortcut a_deleted_table 's/^is_simple(#{tables := \[\], /is_simple(#{/' a_table
+try shortcut_misses_a_detached_server erl/tree/base/quorate_tree_work_table.erl \
+    's/ orelse has_rows({detached, Owner})//' tree_shortcut_SUITE a_detached_server
 try durable_restart_spares_replies "$control" 's/join(Call, Call#call.began,/join(Call, none,/' \
     quorate_tree_control_SUITE random_events
 conclude

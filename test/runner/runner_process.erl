@@ -79,13 +79,14 @@ run(#{name := Name, command := Command, limit := Limit} = Job, Host) ->
     #{tmp := Base, logs := Logs, seed := Seed} = Host,
     Log = filename:join(Logs, re:replace(Name, "[/: ]", ".", [global, {return, list}]) ++ ".log"),
     _ = [file:del_dir_r(filename:rootname(Log) ++ Ending)
-         || Ending <- ["", ".log", ".log.pauses", ".nodes"]],
+         || Ending <- ["", ".log", ".log.pauses", ".log.shortcuts", ".nodes"]],
     Tmp = filename:join(Base, integer_to_list(erlang:unique_integer([positive, monotonic]))),
     ok = file:make_dir(Tmp),
     ok = file:change_mode(Tmp, 8#1777),
     Env = [{"TMPDIR", Tmp}, {"XDG_DATA_HOME", filename:join(Tmp, "data")}, {"SEED", Seed},
            {"JOB_LOG", Log}, {"ERL_EPMD_ADDRESS", "127.0.0.1"}, {"TERM", "dumb"},
-           {"ERL_ZFLAGS", ?NO_BUSY_WAIT}, {"MAKEFLAGS", make_variables()}
+           {"ERL_ZFLAGS", ?NO_BUSY_WAIT}, {"MAKEFLAGS", make_variables()},
+           {"TREE_SHORTCUT_LOG", Log ++ ".shortcuts"}
            | [{Variable, false} || Variable <- ?UNSET ++ opentelemetry_variables()]]
           ++ [{"QUORATE_SLEEPING_MAX", "0"} || os:getenv("EVICT") =:= "1"]
           ++ timeouts(Job) ++ [{"JOB_TMPFS", "1"} || #{disk := memory} <- [Job]]

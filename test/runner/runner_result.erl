@@ -20,7 +20,7 @@
 -spec read(runner_jobs:job(), runner_process:exit()) -> result().
 read(#{name := Name, counts := Counts} = Job, #{status := Status, log := Log} = Exit) ->
     Counted = maps:merge(maps:merge(empty(Job), Exit), count(Counts, Name, Log)),
-    Failed = map_get(failed, Counted) ++ failed_assertions(Job, Log),
+    Failed = map_get(failed, Counted) ++ failed_assertions(Job, Log) ++ missed_changes(Name, Log),
     Result = Counted#{failed := Failed},
     case Result of
         #{status := ?TIMED_OUT} ->
@@ -103,6 +103,11 @@ count(Counts, _, _) when Counts =:= exit_code; Counts =:= nothing ->
 failed_assertions(#{name := Name} = Job, Log) ->
     [{Name, [filename:basename(File), ": ", Line]}
      || File <- member_logs(Job, Log), [Line] <- matches("(event=ensure_failed .*)", File)].
+
+%% The same holds for a tree that ends because its shortcut was wrong (quorate_tree_baseline).
+missed_changes(Name, Log) ->
+    [{Name, Line} || filelib:is_regular(Log ++ ".shortcuts"),
+                     [Line] <- lists:usort(matches("^(.+)$", Log ++ ".shortcuts"))].
 
 %% Embedded members write to the job's log, and a demo copies such lines there. Unit tests and
 %% mutations fail assertions on purpose.

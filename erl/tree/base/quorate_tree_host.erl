@@ -13,7 +13,7 @@
 
 -type host() :: {worker | inside, quorate:id()} | none.
 -type event() :: crashed | call_failed | root_exited | {code_change_skipped, binary()}
-               | changed | message_set_aside | {has_work | cannot_save, boolean()}
+               | changed | blocked | message_set_aside | {has_work | cannot_save, boolean()}
                | {starts_slowly, boolean()}
                | quorate_tree_report:summary().
 
@@ -101,6 +101,8 @@ note(Id, {has_work, HasWork}) ->
     quorate_node_table:put_flag(Id, has_work, HasWork);
 note(Id, changed) ->
     quorate_checkpoint_scheduler:changed(Id);
+note(Id, blocked) ->
+    quorate_checkpoint_scheduler:blocked(Id);
 note(Id, root_exited) ->
     quorate_node_table:put_tree(Id, root_exited);
 note(Id, {NotCarried, SetAside, LeftOut, Wake}) ->

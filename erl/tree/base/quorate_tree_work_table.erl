@@ -10,7 +10,7 @@
 -module(quorate_tree_work_table).
 
 -export([new/0, event/1, remove/1, is_empty/0]).
--export([of_owner/1, running/1, detached/1, owner/1, is_running/1]).
+-export([of_owner/1, running/1, detached/1, has_started/1, owner/1, is_running/1]).
 
 -export_type([row/0]).
 
@@ -84,6 +84,10 @@ detached(Owner) ->
         error:badarg -> []
     end.
 
+%% @doc Returns whether {@link of_owner/1} or {@link detached/1} may list a process.
+-spec has_started(Owner :: pid()) -> boolean().
+has_started(Owner) -> has_rows(Owner) orelse has_rows({detached, Owner}).
+
 -spec owner(pid()) -> pid() | none.
 owner(Pid) ->
     try ets:lookup(?MODULE, Pid) of
@@ -102,6 +106,15 @@ is_running(Port) when is_port(Port) ->
 is_running(Ref) -> quorate_tree_runtime:socket(Ref) =:= open.
 
 %% Internals
+
+%% Numbers sort before pids.
+has_rows(Owner) ->
+    try ets:next(?MODULE, {Owner, 0}) of
+        {Owner, _} -> true;
+        _ -> false
+    catch
+        error:badarg -> false
+    end.
 
 owner_for(Starter) ->
     case owner(Starter) of

@@ -10,7 +10,7 @@
 %% '''
 -module(quorate_tree_activity).
 
--export([event/3, was_read/3]).
+-export([event/3, was_read/3, was_same/0]).
 
 -include("../quorate_tree.hrl").
 
@@ -52,6 +52,12 @@ was_read(Reading, Wrapper, Stamps) ->
         [] -> ok;
         _ -> tell({work, Stamps, New}, Wrapper)
     end.
+
+%% @doc The last reading still holds (quorate_tree_baseline).
+-spec was_same() -> ok.
+was_same() ->
+    _ = erase(?HAS_TOLD),
+    ok.
 
 %% Internals
 

@@ -10,7 +10,7 @@
 -module(quorate_tree_incremental).
 
 -export([new/2, value/1, is_whole/2, plan/2, answer/2, finish/2]).
--export([take/2]).
+-export([plan_root/2, no_part/0, take/2, save_root/1]).
 
 -export_type([quick/0, plan/0, part/0]).
 
@@ -70,15 +70,21 @@ is_whole(_, _) ->
 
 -spec plan({#tree{}, IsIdle :: boolean()}, quick()) -> {ok, plan()} | none.
 plan({Tree, IsIdle}, #quick{tree = Tree, stamped = Stamped, polled = Polled, fresh = Fresh}) ->
-    #tree{wrapper = Wrapper, options = Options} = Tree,
     Changed = changed(maps:values(Stamped)),
-    Root = #proc{pid = Wrapper, kind = task, module = ?MODULE, rule = fresh,
-                 children = records(Changed ++ maps:keys(Polled), Tree)},
-    Part = #tree{root = Root, wrapper = Wrapper, options = Options, is_idle = IsIdle,
-                 is_part = true},
+    Part = part(records(Changed ++ maps:keys(Polled), Tree), IsIdle, Tree),
     {ok, #plan{part = Part, others = maps:values(maps:without(Changed, Stamped)), fresh = Fresh}};
 plan(_, _) ->
     none.
+
+%% @doc For a tree of one server, which has read itself (quorate_tree_shortcut).
+-spec plan_root(quorate_tree_process:reading(), quick()) -> plan().
+plan_root(Reading, #quick{tree = #tree{root = Root} = Tree}) ->
+    Read = quorate_tree_snapshot:put_reading({ok, Reading}, Root#proc{others = #{}}),
+    #plan{part = part(#{[] => Read}, false, Tree), others = [], fresh = []}.
+
+%% @doc The part of a snapshot for saved calls that have changed nothing.
+-spec no_part() -> part().
+no_part() -> {#{}, [], false}.
 
 %% @doc Answers the message `{?TAG, {fetch, Job, What}}'.
 -spec answer(tree | known | [quorate_tree:path()], quick()) -> {term(), quick()}.
@@ -119,6 +125,9 @@ finish({Records, Drifted, IsIdle}, #quick{tree = Old, value = OldValue} = Before
 -spec take(plan(), quorate_deadline:deadline()) ->
           {part, part()} | {whole | again | timeout, #tree{}}.
 take(Plan, Until) -> take(Plan, ?ROUNDS, Until).
+
+-spec save_root(plan()) -> {part, part()} | {whole, #tree{}}.
+save_root(#plan{part = Part}) -> save(Part, []).
 
 take(#plan{part = Before} = Plan, Rounds, Until) ->
     case Rounds > 0 andalso quorate_tree_snapshot:is_listed(Before) of
@@ -211,6 +220,10 @@ are_alive([Pid | Rest]) -> is_process_alive(Pid) andalso are_alive(Rest);
 are_alive([]) -> true.
 
 %% Internals: records and entries
+
+part(Records, IsIdle, #tree{wrapper = Wrapper, options = Options}) ->
+    Root = #proc{pid = Wrapper, kind = task, module = ?MODULE, rule = fresh, children = Records},
+    #tree{root = Root, wrapper = Wrapper, options = Options, is_idle = IsIdle, is_part = true}.
 
 records(#tree{is_part = true, root = #proc{children = Records}}) -> Records.
 

@@ -11,7 +11,7 @@
 %% part of the readings.
 -module(quorate_tree_snapshot).
 
--export([take/2, take_frozen/2, is_listed/1]).
+-export([take/2, take_frozen/2, is_listed/1, put_reading/2]).
 
 -export_type([result/0]).
 
@@ -36,8 +36,11 @@ take(Tree, Until) ->
     try
         {ok, at_rest(forget_outdated(Tree), ?ROUNDS, Soon, Until)}
     catch
-        throw:{busy, Last} -> attempt(Last, {[], quorate_freeze:new()}, turns(Last, never), Until);
-        throw:{again, Last} -> {again, Last}
+        throw:{busy, Last} ->
+            ok = tell_if_blocked(Last),
+            attempt(Last, {[], quorate_freeze:new()}, turns(Last, never), Until);
+        throw:{again, Last} ->
+            {again, Last}
     end.
 
 %% @doc Takes the last snapshot before a stop. After `ok' the tree stays frozen.
@@ -213,7 +216,7 @@ job(#proc{pid = Pid, rule = Rule}, Given, #tree{is_idle = IsIdle, options = Opti
                _ -> state
            end,
     {Pid, fun(State) ->
-                  Reading = quorate_tree_process:read(Rule, Mode, State),
+                  Reading = quorate_tree_baseline:add(Rule, Mode, State),
                   {Then, Reading#{exposure => quorate_tree_exposure:read(is_tuple(Mode))}}
           end}.
 
@@ -243,6 +246,7 @@ with_timeouts({ok, #{hints := Hints, timeout_hashes := Hashes} = Reading}, Proc,
 with_timeouts(Answer, _, _) ->
     Answer.
 
+-spec put_reading(quorate_tree_process:answer() | unasked, #proc{}) -> #proc{}.
 put_reading({ok, #{tables := Tables, stamp := At} = Reading}, Proc) ->
     Proc#proc{reading = Reading#{read_at => At}, is_saved = false, reductions = unknown,
               tables = [{Key, Table} || {Key, Table, _, _} <- Tables]};
@@ -322,6 +326,13 @@ await_slow(New, Before, Release, Until, Tree) ->
                 await_slow([], quorate_freeze:thaw_held(Freeze), Now + ?SLOW_MS, Until, Tree);
             true -> await_slow([], Freeze, Release, Until, Tree)
         end
+    end.
+
+%% A checkpoint then gives up its turn (quorate_checkpoint_scheduler).
+tell_if_blocked(#tree{wrapper = Wrapper} = Tree) ->
+    case lists:any(fun quorate_process_kind:is_blocked/1, servers(Tree)) of
+        true -> Wrapper ! {?TAG, blocked}, ok;
+        false -> ok
     end.
 
 %% For quorate_tree_deadlock.

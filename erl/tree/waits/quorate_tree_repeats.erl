@@ -8,7 +8,7 @@
 %% states, and only a few times after each reading.
 -module(quorate_tree_repeats).
 
--export([read/3, restore/3, began/3, handled/0]).
+-export([read/3, restore/3, began/3, handled/0, verdicts/0]).
 
 -export_type([verdict/0]).
 
@@ -85,6 +85,14 @@ handled() ->
             quorate_tree_otp:send_function(self(), Compare);
         _ ->
             ok
+    end.
+
+%% @doc They change without a change of the state, so quorate_tree_baseline compares them.
+-spec verdicts() -> verdicts().
+verdicts() ->
+    case get(?KEY) of
+        #own{verdicts = Verdicts} -> Verdicts;
+        undefined -> #{}
     end.
 
 %% Internals

@@ -4,9 +4,9 @@
 %% server, between two of its messages. quorate_tree_waits_restore does the opposite.
 -module(quorate_tree_waits_read).
 
--export([first/1, event/1, update/0, keep/1, read/2, with_used/3, release/0]).
+-export([first/1, event/1, update/0, keep/1, known/0, read/2, with_used/3, release/0]).
 -export([listen/0, sent/0, drop/1, is_own/1, message/2, cancel/2, is_unseeded/0]).
--export([set_durable/1, is_durable/0]).
+-export([set_durable/1, is_durable/0, is_running/1]).
 
 -export_type([reading/0]).
 
@@ -83,6 +83,9 @@ update() ->
 keep(Known) ->
     _ = put(?KEY, Known),
     ok.
+
+-spec known() -> #known{}.
+known() -> get(?KEY).
 
 %% @doc Selects the rules for the next readings.
 -spec set_durable(quorate_tree_durable_read:context() | false) -> ok.
@@ -398,6 +401,7 @@ look_again(Waits, Mode) ->
             look_again(Waits -- Fired, Mode)
     end.
 
+-spec is_running({Key :: term(), #wait{}}) -> boolean().
 is_running({_, #wait{due = never}}) -> true;
 is_running({_, #wait{how = {lost, _}, due = Due}}) -> Due > quorate_deadline:in(0);
 is_running({Ref, _}) -> is_integer(erlang:read_timer(Ref)).

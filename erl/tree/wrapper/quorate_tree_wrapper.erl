@@ -136,6 +136,13 @@ handle(?CALL(From, {?TAG, work, _, _}), #wrapper{host = Host} = Wrapper) ->
     Wrapper;
 handle(?CALL(From, {?TAG, {call, {?TAG, unsaved}, Request}, _, Ms}), Wrapper) ->
     step({request, #call{from = From, request = Request, ms = Ms}}, Wrapper);
+handle(?CALL(From, {?TAG, checkpoint, false, Ms}), #wrapper{control = Control} = Before) ->
+    Active = maps:values(quorate_tree_control:active(Control)),
+    Wrapper = case [Call || #call{is_saved = true, is_deferred = false} = Call <- Active] of
+                  [] -> Before;
+                  _ -> notice(blocked, Before) % the snapshot has to wait for these
+              end,
+    step({request, #call{from = From, request = checkpoint, ms = Ms}}, Wrapper);
 handle(?CALL(From, {?TAG, Request, IsAsked, Ms}), Wrapper) ->
     IsSaved = IsAsked orelse is_saved_by_default(Request, From, Wrapper),
     step({request, #call{from = From, request = Request, is_saved = IsSaved, ms = Ms}}, Wrapper);
@@ -226,6 +233,18 @@ notice({used, Pid, How}, #wrapper{host = Host} = Wrapper) ->
     Wrapper;
 notice({stalled, Servers}, Wrapper) ->
     ok = quorate_tree_deadlock:explain(Servers, Wrapper),
+    Wrapper;
+notice({shortcut, Ref, {missed, Keys}}, #wrapper{job = {_, _, Ref}} = Wrapper) ->
+    quorate_tree_root:fail({shortcut_missed, Keys}, Wrapper);
+notice({shortcut, Ref, Answer}, #wrapper{job = {_, _, Ref}} = Before) ->
+    case quorate_tree_jobs:after_shortcut(Answer, Before) of
+        {none, Wrapper} -> Wrapper;
+        {Event, Wrapper} -> step(Event, Wrapper)
+    end;
+notice({shortcut, _, _}, Wrapper) ->
+    Wrapper; % it comes too late
+notice(blocked, #wrapper{host = Host} = Wrapper) ->
+    ok = quorate_tree_host:tell(blocked, Host),
     Wrapper;
 notice({fetch, Job, What}, Wrapper) ->
     quorate_tree_jobs:fetch(Job, What, Wrapper);

@@ -32,5 +32,6 @@
          index = none :: #{term() => [{pid(), KnowsAliases :: boolean()}]} | none,
          freeze = none :: quorate_freeze:freeze() | none,
          %% At most one process works on the tree, and one writes.
-         job = none :: {quorate_tree_control:job(), pid(), reference()} | none,
+         job = none :: {quorate_tree_control:job(), pid() | quorate_tree_shortcut:request(),
+                        reference()} | none,
          write = none :: reference() | none}).

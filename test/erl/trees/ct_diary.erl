@@ -14,8 +14,11 @@
 
 create(Id) ->
     Child = #{id => diary, start => {gen_server, start_link, [name(Id), ?MODULE, [], []]}},
-    quorate:ensure_sandbox(Id, ct_plant:tree([Child]),
-                           #{tree => #{durable => true}, timeout => 40000}).
+    Spec = case Id of
+               green -> Child; % a tree of one server has a shortcut for its reads
+               _ -> ct_plant:tree([Child])
+           end,
+    quorate:ensure_sandbox(Id, Spec, #{tree => #{durable => true}, timeout => 40000}).
 
 ways() -> [add, defer, start_task, await_task, cast, read].
 
@@ -33,7 +36,7 @@ crash(Id) ->
     quorate_tree:run(Id, {erlang, apply, [Kill, []]}, #{save => false}).
 
 settled_entries(Id) ->
-    case quorate:call({Id, diary}, get) of
+    case quorate:call({Id, case Id of green -> []; _ -> diary end}, get) of
         {ok, #diary{entries = Entries} = Diary} when Diary =:= #diary{entries = Entries} ->
             {ok, lists:reverse(Entries)};
         Other ->

@@ -14,8 +14,8 @@ suite() -> [{timetrap, {seconds, 120}}].
 
 all() ->
     [shared_processes_are_not_listed, the_throttle_frees_turns, saves_and_restores_fall_behind,
-     the_steps_before_the_saves_end_in_time, a_late_stop_saves_first,
-     orders_are_read_in_bulk, a_restore_that_timed_out_is_repeated].
+     a_saver_that_waits_gives_up_its_turn, the_steps_before_the_saves_end_in_time,
+     a_late_stop_saves_first, orders_are_read_in_bulk, a_restore_that_timed_out_is_repeated].
 
 init_per_testcase(_, Given) ->
     Config = [{context, quorate_ct:start(many)} | Given],
@@ -102,6 +102,40 @@ saves_and_restores_fall_behind(Config) -> on(worker("w", Config), fun() ->
     ?awaitMatch(true, quorate:recover_state(tree) =/= Saved),
     ?awaitMatch([], notes(saves_behind) ++ notes(restores_behind))
 end).
+
+%% It waits behind a saved call, or for a server in a slow cast. Then it asks for a new turn.
+a_saver_that_waits_gives_up_its_turn(Config) -> on(worker("w", Config), fun() ->
+    Root = ct_plant:named(slow, 0),
+    [gives_up_its_turn(Spec, Send) || Spec <- [Root, ct_plant:tree([Root])], Send <- [call, cast]]
+end).
+
+gives_up_its_turn(Spec, Send) ->
+    ct_trees:create(Spec, #{tree => #{durable => true}, checkpoint => #{interval => 50}}),
+    Wait = ct_trees:barrier(),
+    Caller = ct_trees:async(fun() -> quorate:Send({tree, slow}, fun(N) -> Wait(), N + 1 end) end),
+    Server = ct_trees:reached(),
+    Saver = quorate_ct:await(turn_given_up, fun saver_without_a_turn/0),
+    ok = sys:suspend(quorate_save_throttle),
+    Server ! go,
+    ?awaitMatch({_, {_, renew_turn, _}}, process_info(Saver, current_function)),
+    ok = sys:resume(quorate_save_throttle),
+    _ = ct_trees:result(Caller),
+    ?awaitMatch(false, is_process_alive(Saver)),
+    ?awaitMatch([1], stored_states()).
+
+%% The throttle monitors whoever has a turn, or waits for it.
+saver_without_a_turn() ->
+    Savers = [Pid || Pid <- processes(),
+                     {_, {quorate_idleness, save, 3}} <- [process_info(Pid, initial_call)]],
+    {_, Holders} = process_info(whereis(quorate_save_throttle), monitors),
+    case {lists:filter(fun erlang:is_process_alive/1, Savers), Holders} of
+        {[Saver], []} -> {true, Saver};
+        _ -> false
+    end.
+
+stored_states() ->
+    {ok, Entries} = quorate_tree:decode(ct_waits:stored()),
+    [State || #{state := State} <- Entries].
 
 %% Fills the queue for over a minute, or until the process that is returned exits.
 occupy(Kind) ->

@@ -1,0 +1,70 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc The snapshot for the saved calls of a durable tree that is one `gen_server'. Any moment at
+%% which its mailbox is empty is a moment of the whole tree, so the wrapper asks that server itself.
+%% If nothing has changed (quorate_tree_baseline), nothing is encoded, and no job runs.
+%%
+%% The wrapper doesn't wait for the answer. In any doubt, or if the server is busy, the ordinary job
+%% takes over.
+-module(quorate_tree_shortcut).
+
+-export([ask/2, cancel/1]).
+
+-export_type([request/0, answer/0]).
+
+-include("../quorate_tree.hrl").
+
+%% The throw spares `sys' a copy of the state.
+-dialyzer({no_return, send/2}).
+
+-type request() :: {?MODULE, Timer :: reference()}.
+-type answer() :: same | {changed, quorate_tree_process:reading()} | unknown | {missed, [atom()]}.
+
+-define(PATIENCE_MS, 100).
+%% A larger reading may outlast that time, and the job would then repeat it.
+-define(READ_WORDS_MAX, 50000).
+
+%% In the wrapper
+
+%% @doc The wrapper gets `{?TAG, {shortcut, Ref, Answer}}', possibly twice.
+-spec ask(#tree{}, quorate_tree_incremental:quick()) -> {ok, request(), reference()} | none.
+ask(#tree{root = #proc{reading = #{baseline := Token}, children = None} = Root} = Tree, Quick)
+  when map_size(None) =:= 0, map_get(behaviour, Root#proc.first) =:= gen_server ->
+    case quorate_tree_incremental:is_whole(Tree, Quick) of
+        true -> send(Token, Root);
+        false -> none
+    end;
+ask(_, _) ->
+    none.
+
+-spec cancel(request()) -> ok.
+cancel({?MODULE, Timer}) -> erlang:cancel_timer(Timer, [{async, true}, {info, false}]).
+
+send(Token, #proc{pid = Pid, rule = Rule, saved = Entry}) ->
+    {Wrapper, Ref} = {self(), make_ref()},
+    IsSmall = maps:get(words, Entry, 0) =< ?READ_WORDS_MAX,
+    ok = quorate_tree_otp:send_function(Pid, fun(State) ->
+        Wrapper ! {?TAG, {shortcut, Ref, answer(Token, {Rule, IsSmall}, State)}},
+        throw(unchanged)
+    end),
+    Timer = erlang:send_after(?PATIENCE_MS, Wrapper, {?TAG, {shortcut, Ref, unknown}}),
+    {ok, {?MODULE, Timer}, Ref}.
+
+%% In the server
+
+answer(Token, {Rule, IsSmall}, State) ->
+    case quorate_tree_baseline:compare(Token, State) of
+        changed when IsSmall -> read(Rule, State);
+        changed -> unknown;
+        Other -> Other
+    end.
+
+%% New tables or children need a snapshot of the whole tree, and mail has to be handled first.
+read(Rule, State) ->
+    Reading = quorate_tree_baseline:add(Rule, {durable, resting}, State),
+    case {Reading, quorate_tree_mailbox:count()} of
+        {#{tables := [], children := []}, 0} ->
+            {changed, Reading#{exposure => quorate_tree_exposure:read(true)}};
+        _ ->
+            unknown
+    end.
