@@ -8,7 +8,7 @@
 
 dir(#{name := Name}) -> filename:join(os:getenv("BENCH_DIR"), Name).
 
-%% Settings: of the member, or {existing, Members} for a node without one.
+%% Settings: of the member, or `local' or {existing, Members} for a node without one.
 start(I, Settings, Ebin) -> start(I, Settings, Ebin, fun(Node) -> Node end).
 
 %% Booted gets and returns the node before the application starts.
@@ -26,6 +26,8 @@ start(I, Settings, Ebin, Booted) ->
     N = Booted(#{name => Name, peer => Peer, node => Node, http => Port,
                  os_pid => peer:call(Peer, os, getpid, [])}),
     Env = case Settings of
+              local ->
+                  [{member, local}, {data_dir, temporary}];
               {existing, _} ->
                   [{member, Settings}, {ownership_journal, #{dir => dir(N)}}];
               #{} ->

@@ -62,6 +62,39 @@ part("idle", Kind, Rooms) ->
                                                       {8, saved, Base}]]),
     Where = [" in BASE_EBIN" || os:getenv("BASE_EBIN") =/= false],
     row(["bytes of an idle room, over save_calls" | Where], [Ours], [Theirs]);
+part("release", Kind, Rooms) ->
+    Count = min(Rooms, 600),
+    Clusters = [#{nodes => cluster(Numbers, Ebin), database => []}
+                || {Numbers, Ebin} <- lists:zip([[18, 19, 20], [21, 22, 23]], builds())],
+    [begin
+         servers_load:run(Nodes, ?CALLERS, Count, fun(I) -> open({Kind, I}, members(4)) end),
+         [servers_load:run([N], ?CALLERS, Count, fun(I) -> call({Kind, I}, look) end) || N <- Nodes]
+     end || #{nodes := Nodes} <- Clusters],
+    [begin
+         Op = fun(_) -> call({Kind, rand:uniform(Count)}, Request) end,
+         Rounds = [list_to_tuple([cpu_us(Each, ?CALLERS, {ms, ms()}, Op) || Each <- Clusters])
+                   || _ <- lists:seq(1, rounds())],
+         {Ours, Theirs} = lists:unzip(Rounds),
+         row([Title, ", over 0.11.0"], Ours, Theirs)
+     end || {Title, Request} <- [{"a read", look}, {"a write", move}]],
+    [calls_kit:stop(Nodes) || #{nodes := Nodes} <- Clusters],
+    [Ours, Theirs] =
+        servers_load:together([fun() -> idle_bytes(Kind, Rooms div 5, cluster([I], Ebin)) end
+                               || {I, Ebin} <- lists:zip([24, 25], builds())]),
+    row("bytes of an idle room, over 0.11.0", [Ours], [Theirs]);
+part("stream", _, _) ->
+    Ebin = os:getenv("QUORATE_EBIN"),
+    [Plain, Durable, Old] =
+        rooms_neighbors:stream(number("ROWS", 400000),
+                               [{26, Ebin, true}, {27, Ebin, #{durable => true}},
+                                {28, os:getenv("EBIN_0_10_0"), true}]),
+    %% The rounds vary so much that only their medians are compared.
+    [row(["slowest call in ms, ", Title, ", over 0.10.0"], [median(Ms)], [median(Old)])
+     || {Title, Ms} <- [{"plain stream", Plain}, {"durable stream", Durable}]];
+part("slow", _, Rooms) ->
+    [Ours, Theirs] = [rooms_neighbors:slow_calls(min(Rooms, 400), Build)
+                      || Build <- lists:zip([29, 30], builds())],
+    row("ms to store a cast beside slow calls, over 0.11.0", [Ours], [Theirs]);
 part("term", Kind, Rooms) ->
     rooms_stop:run("TERM", [9, 10, 11], {Kind, Rooms, number("TICKING", 0)});
 part("kill", Kind, Rooms) ->
@@ -70,6 +103,8 @@ part("soak", Kind, _) ->
     rooms_soak:run([15, 16, 17], Kind, number("SECS", 1800)).
 
 number(Name, Default) -> list_to_integer(os:getenv(Name, integer_to_list(Default))).
+
+builds() -> [os:getenv("QUORATE_EBIN"), os:getenv("EBIN_0_11_0")].
 
 cluster(Numbers) -> cluster(Numbers, os:getenv("QUORATE_EBIN")).
 
