@@ -53,7 +53,11 @@ init(Start) ->
         {error, Reason} -> {stop, Reason}
     end.
 
--spec handle_call(term(), gen_server:from(), #state{}) -> {reply, {error, unknown}, #state{}}.
+%% release_handler asks for the children of each process whose specification has the type
+%% `supervisor', and fails on any other answer than a list.
+-spec handle_call(term(), gen_server:from(), #state{}) -> {reply, term(), #state{}}.
+handle_call(which_children, _, #state{child = Child} = State) ->
+    {reply, describe(Child), State};
 handle_call(_, _, State) ->
     {reply, {error, unknown}, State}.
 
@@ -88,6 +92,14 @@ terminate(_, #state{child = Child}) ->
     receive {'EXIT', Child, _} -> ok end.
 
 %% Internals
+
+describe(undefined) ->
+    [];
+describe(Child) ->
+    case {quorate_process_kind:of_process(Child), proc_lib:translate_initial_call(Child)} of
+        {supervisor, {_, Module, _}} -> [{child, Child, supervisor, [Module]}];
+        {_, {Module, _, _}} -> [{child, Child, worker, [Module]}]
+    end.
 
 again(State) ->
     case start(State) of

@@ -39,6 +39,9 @@ init(State) ->
           {reply, term(), {kind(), map()}}.
 handle_call({options, Kind}, _, {Kind, Options} = State) ->
     {reply, {ok, Options}, State};
+%% release_handler asks this if the child specification has the type `supervisor'.
+handle_call(which_children, _, State) ->
+    {reply, [], State};
 handle_call(_, _, State) ->
     {reply, {error, unknown}, State}.
 
