@@ -12,6 +12,8 @@
 -define(LOOP_FUNCTION, {gen_server, system_replace_state, 2}).
 -define(SETS_TIMEOUTS(Module), (Module =:= gen_statem orelse Module =:= gen_server)).
 -define(CALL_MODULE, gen).
+%% It carries out `sys:change_code' for any behaviour.
+-define(CHANGE_FUNCTION, {sys, do_change_code, 5}).
 %% A process of `proc_lib' calls this last, unless an exit signal kills it.
 -define(EXIT_FUNCTION, {proc_lib, exit_p, 3}).
 

@@ -6,13 +6,14 @@
 -module(quorate_tree_code).
 
 -export([shape/2, records/2, describe/1, checksum/1, is_same/2, convert/4]).
--export([is_alike/3, compare_vsn/2, convert_value/4, check_functions/2]).
+-export([is_alike/3, compare_vsn/2, convert_value/4, check_functions/2, loaded_vsn/1, is_newer/2]).
 
--export_type([shape/0, records/0]).
+-export_type([shape/0, records/0, description/0]).
 
 -type shape() :: {map, Keys :: [atom()]} | {struct, module()} | {record, atom(), pos_integer()}
                | {tuple, non_neg_integer()} | list | atom | other.
 -type records() :: [{Name :: atom(), Size :: pos_integer()}].
+-type description() :: #{code := integer(), vsn => term()}.
 
 %% They are stored in each write. More than these are data, rather than a structure.
 -define(RECORDS_MAX, 32).
@@ -33,11 +34,18 @@ records(_, State) ->
     end.
 
 %% @doc Returns what a saved entry says about the code that has written it.
--spec describe(module()) -> #{code := integer(), vsn => term()}.
+-spec describe(module()) -> description().
 describe(Module) ->
     case vsn(Module) of
         undefined -> #{code => checksum(Module)};
         Vsn -> #{code => checksum(Module), vsn => Vsn}
+    end.
+
+%% @doc Never loads the module. `undefined': it declares no version.
+-spec loaded_vsn(module()) -> {ok, Vsn :: term()} | none.
+loaded_vsn(Module) ->
+    try {ok, declared(erlang:get_module_info(Module, attributes))}
+    catch error:badarg -> none
     end.
 
 -spec checksum(module()) -> integer().
@@ -66,6 +74,20 @@ compare_vsn(Entry, Module) ->
         {Old, Own} ->
             is_newer(Old, Own) andalso throw({cannot_restore, {newer_state, Old, Own}}),
             changed
+    end.
+
+%% @doc Versions such as commit hashes have no order.
+-spec is_newer(Saved :: term(), Own :: term()) -> boolean().
+is_newer(Saved, undefined) ->
+    Saved =/= undefined;
+%% The compiler stores "1" as it stores 49. Beside a distant version, that is taken for a digit.
+is_newer(Saved, Own) when ?IS_DIGIT(Saved), is_list(Own) orelse Own < 10 ->
+    is_newer([Saved], Own);
+is_newer(Saved, Own) when ?IS_DIGIT(Own), is_list(Saved) orelse Saved < 10 ->
+    is_newer(Saved, [Own]);
+is_newer(Saved, Own) ->
+    try numbers(Saved) > numbers(Own)
+    catch error:badarg -> false
     end.
 
 %% @doc Throws if an anonymous function of other code is left in the term that `Read' returns. It is
@@ -147,27 +169,18 @@ records_in(Record) when is_atom(element(1, Record)) ->
 records_in(Term) ->
     nested_records(Term).
 
-%% Without a declared version the compiler gives a module its checksum.
 vsn(Module) ->
-    try proplists:get_value(vsn, Module:module_info(attributes)) of
-        [Checksum] when is_integer(Checksum), Checksum > 1 bsl 64 -> undefined;
-        [Vsn] -> Vsn;
-        Vsn -> Vsn
-    catch
-        error:undef -> undefined
+    try declared(Module:module_info(attributes))
+    catch error:undef -> undefined
     end.
 
-%% Versions such as commit hashes have no order.
-is_newer(Saved, undefined) ->
-    Saved =/= undefined;
-%% The compiler stores "1" as it stores 49. Beside a distant version, that is taken for a digit.
-is_newer(Saved, Own) when ?IS_DIGIT(Saved), is_list(Own) orelse Own < 10 ->
-    is_newer([Saved], Own);
-is_newer(Saved, Own) when ?IS_DIGIT(Own), is_list(Saved) orelse Saved < 10 ->
-    is_newer(Saved, [Own]);
-is_newer(Saved, Own) ->
-    try numbers(Saved) > numbers(Own)
-    catch error:badarg -> false
+%% Without a declared version the compiler gives a module its checksum.
+declared(Attributes) ->
+    case lists:keyfind(vsn, 1, Attributes) of
+        {_, [Checksum]} when is_integer(Checksum), Checksum > 1 bsl 64 -> undefined;
+        {_, [Vsn]} -> Vsn;
+        {_, Vsn} -> Vsn;
+        false -> undefined
     end.
 
 numbers(Vsn) when is_number(Vsn) -> [Vsn];

@@ -15,7 +15,7 @@
                    shape := quorate_tree_code:shape(), records := quorate_tree_code:records(),
                    hash := integer(), children := [pid()], after_start := boolean(),
                    hooked := Nanoseconds :: integer(), returned := integer(), ports := [port()],
-                   tables => [{table_key(), ets:tid()}], state_name => term(),
+                   tables => [{table_key(), ets:tid()}], state_name => term(), vsn => term(),
                    timeouts => quorate_tree_otp:timeouts()}.
 %% `body' is a map with `state', and possibly `dictionary', `links', `monitors', `trap_exit',
 %% `registered_name' and `canceled' timers. Anybody may change a public table, so its rows are not
@@ -274,7 +274,9 @@ examine(Wrapper, Behaviour, Given) ->
     lists:foreach(Attach, Children),
     Tables = owned(Wrapper),
     ok = quorate_tree_extras:first(Tables),
-    First = #{stamps => Stamps, behaviour => Behaviour, made => made(Handles, Timers),
+    Version = quorate_tree_version:first(),
+    First = Version#{
+              stamps => Stamps, behaviour => Behaviour, made => made(Handles, Timers),
               children => Children, shape => quorate_tree_code:shape(Behaviour, State),
               records => quorate_tree_code:records(Behaviour, State),
               after_start => quorate_tree_after_start:is_waiting(),

@@ -31,6 +31,7 @@ prepare(#tree{options = Options} = Tree) ->
 -spec run(quorate_tree_value:entry(), {module(), Rule :: term(), quorate_tree_process:first()},
           FromInit :: [quorate_tree_config:field()], {Saved :: term(), Fresh :: term()}) -> term().
 run(Entry, {Module, _, _} = Code, FromInit, {Saved, Fresh}) ->
+    ok = quorate_tree_version:restored(Entry, Module),
     try convert(Entry, Code, Saved, Fresh) of
         State -> lists:foldl(fun(Field, Acc) -> take(Field, Code, Fresh, Acc) end, State, FromInit)
     catch

@@ -208,8 +208,8 @@ contents(#proc{kind = event_manager, polled = {_, Handlers}} = Proc, Earlier, Co
     Body = quorate_tree_terms:encode(#{state => Handlers}),
     {Entry, _} = add({body, Body}, Earlier, Context, {quorate_tree_value:identity(Proc), []}),
     {Entry, [{handlers, []}]};
-contents(#proc{module = Module, reading = Reading} = Proc, Earlier, Context) ->
-    Entry = maps:merge(quorate_tree_value:identity(Proc), quorate_tree_code:describe(Module)),
+contents(#proc{reading = Reading} = Proc, Earlier, Context) ->
+    Entry = maps:merge(quorate_tree_value:identity(Proc), map_get(code, Reading)),
     Parts = case Proc of
                 #proc{kind = supervisor} -> [];
                 _ -> maps:to_list(maps:with([body, timeouts], Reading))

@@ -208,7 +208,8 @@ ask(Jobs, {Begin, Until}) ->
 status_ms(resting, _) -> ?FREEZE_MS;
 status_ms(frozen, Until) -> quorate_deadline:timeout(Until).
 
-job(#proc{pid = Pid, rule = Rule}, Given, #tree{is_idle = IsIdle, options = Options}) ->
+job(#proc{pid = Pid, rule = Rule} = Proc, Given, #tree{is_idle = IsIdle, options = Options}) ->
+    Code = {Proc#proc.module, Rule, map_get(behaviour, Proc#proc.first)},
     Then = case IsIdle of true -> shrink; false -> keep end,
     Mode = case {quorate_tree_spec:is_durable(Options), quorate_tree_spec:carries_all(Options)} of
                {true, _} -> {durable, Given};
@@ -216,7 +217,8 @@ job(#proc{pid = Pid, rule = Rule}, Given, #tree{is_idle = IsIdle, options = Opti
                _ -> state
            end,
     {Pid, fun(State) ->
-                  Reading = quorate_tree_baseline:add(Rule, Mode, State),
+                  Read = quorate_tree_baseline:add(Rule, Mode, State),
+                  Reading = quorate_tree_reload:add_to(Read, Code, is_tuple(Mode)),
                   {Then, Reading#{exposure => quorate_tree_exposure:read(is_tuple(Mode))}}
           end}.
 

@@ -392,6 +392,12 @@ remedy(fixed_name, _) ->
     "a fixed name allows one such tree per node; derive names from an argument, or use isolation";
 remedy(differs, _) ->
     "it differs after a restore; if a timer starts it, give it a name, or else give it an adapter";
+remedy(new_code, _) ->
+    "its module was loaded with a new vsn, and its state isn't converted; move the tree, put it to "
+    "sleep, or use sys:change_code";
+remedy(old_code, _) ->
+    "its module was loaded with a lower vsn, which can't start this state; load the newer code "
+    "again, or use sys:change_code";
 remedy(not_in_checkpoint, _) ->
     "a default checkpoint lacks it; switch while it is empty, or mark it as fresh";
 remedy(Type, _) ->

@@ -19,29 +19,11 @@
 -spec deliver(#call{}, IsUpdated :: boolean(), #wrapper{}) ->
           {{ok, reference(), pid(), quorate_tree_hook:stamp()} | restarting | behind
            | {done, term()} | {error, no_child | ambiguous | {ended, rolled_back}}, #wrapper{}}.
-deliver(#call{request = {root, _}, is_saved = false} = Call, _, Wrapper) ->
-    {begin_call(Call, 0, Wrapper), Wrapper};
-deliver(#call{request = {call, _, _}} = Call, IsUpdated, #wrapper{index = none} = Wrapper) ->
-    deliver(Call, IsUpdated, Wrapper#wrapper{index = index(Wrapper#wrapper.tree)});
-deliver(#call{relayed = #relayed{}} = Call, IsUpdated, #wrapper{control = Control} = Wrapper) ->
-    case quorate_tree_control:is_behind(Call, Control) of
-        true -> {behind, Wrapper};
-        false -> note_stop(relay(Call, IsUpdated, Wrapper), Call, Wrapper)
-    end;
-%% A rollback or a restart since the stop may have brought the process back.
-deliver(#call{saves_stop_of = {Relay, _} = Stop, is_saved = IsSaved} = Call, IsUpdated, Before) ->
-    Wrapper = Before#wrapper{stops = maps:remove(Relay, Before#wrapper.stops)},
-    case {IsUpdated andalso is_whole(true, Before), is_stop_undone(Stop, IsSaved, Before)} of
-        {false, _} -> {restarting, Before};
-        {true, false} -> deliver(Call#call{saves_stop_of = none}, true, Wrapper);
-        {true, true} -> {{error, {ended, rolled_back}}, Wrapper}
-    end;
-deliver(#call{request = {call, _, _}, is_saved = false} = Call, _, Wrapper) ->
-    {begin_call(Call, 0, Wrapper), Wrapper};
-deliver(Call, IsUpdated, Wrapper) ->
-    case is_whole(IsUpdated, Wrapper) of
-        true -> {begin_call(Call, quorate_tree_hook:now(), Wrapper), Wrapper};
-        false -> {restarting, Wrapper}
+deliver(Call, IsUpdated, #wrapper{versions = Versions} = Wrapper) ->
+    case not IsUpdated andalso quorate_tree_reload:has_changed(Versions)
+        andalso runs_a_callback(Call) of
+        true -> {restarting, Wrapper};
+        false -> dispatch(Call, IsUpdated, Wrapper)
     end.
 
 %% @doc Returns the results of the calls to a crashed child. So its callers get the exit reason,
@@ -66,6 +48,8 @@ finish({count, Failure}, #wrapper{host = Host}) ->
     quorate_tree_host:tell(Failure, Host);
 finish({acknowledge, From}, _) ->
     quorate_remote:reply(From, ok);
+finish({reply, #call{request = {root, {?TAG, {send, _}}}}, _}, _) ->
+    ok;
 finish({reply, #call{request = {root, _}, from = From}, {ok, Reply}}, _) ->
     quorate_remote:reply(From, Reply);
 finish({reply, #call{request = {root, _}, is_saved = true, from = From}, {error, Reason}},
@@ -78,6 +62,39 @@ finish({reply, #call{from = From, request = Request}, Result}, #wrapper{host = H
                          quorate_tree_host:reply(Request, result(Request, Result, Wrapper), Host)).
 
 %% Internals
+
+%% A user who converts a process by its name looks it up, and sends it system messages.
+runs_a_callback(#call{request = {call, _, find}, relayed = #relayed{}}) -> false;
+runs_a_callback(#call{request = {call, _, {system, _}}, relayed = #relayed{}}) -> false;
+runs_a_callback(#call{}) -> true.
+
+dispatch(#call{request = {root, {?TAG, {send, Message}}}}, _, Wrapper) ->
+    root(Wrapper) ! Message,
+    {{done, sent}, Wrapper};
+dispatch(#call{request = {root, _}, is_saved = false} = Call, _, Wrapper) ->
+    {begin_call(Call, 0, Wrapper), Wrapper};
+dispatch(#call{request = {call, _, _}} = Call, IsUpdated, #wrapper{index = none} = Wrapper) ->
+    dispatch(Call, IsUpdated, Wrapper#wrapper{index = index(Wrapper#wrapper.tree)});
+dispatch(#call{relayed = #relayed{}} = Call, IsUpdated, #wrapper{control = Control} = Wrapper) ->
+    case quorate_tree_control:is_behind(Call, Control) of
+        true -> {behind, Wrapper};
+        false -> note_stop(relay(Call, IsUpdated, Wrapper), Call, Wrapper)
+    end;
+%% A rollback or a restart since the stop may have brought the process back.
+dispatch(#call{saves_stop_of = {Relay, _} = Stop, is_saved = IsSaved} = Call, IsUpdated, Before) ->
+    Wrapper = Before#wrapper{stops = maps:remove(Relay, Before#wrapper.stops)},
+    case {IsUpdated andalso is_whole(true, Before), is_stop_undone(Stop, IsSaved, Before)} of
+        {false, _} -> {restarting, Before};
+        {true, false} -> dispatch(Call#call{saves_stop_of = none}, true, Wrapper);
+        {true, true} -> {{error, {ended, rolled_back}}, Wrapper}
+    end;
+dispatch(#call{request = {call, _, _}, is_saved = false} = Call, _, Wrapper) ->
+    {begin_call(Call, 0, Wrapper), Wrapper};
+dispatch(Call, IsUpdated, Wrapper) ->
+    case is_whole(IsUpdated, Wrapper) of
+        true -> {begin_call(Call, quorate_tree_hook:now(), Wrapper), Wrapper};
+        false -> {restarting, Wrapper}
+    end.
 
 %% The plain caller of a tree's pid has to exit, since it would take an error for the reply.
 fail_call(From, {ended, Reason}, Host) ->

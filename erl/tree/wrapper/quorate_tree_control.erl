@@ -20,7 +20,8 @@
 -type done() :: quorate_tree_phase:done().
 -type written() :: ok | {error, term()}.
 -type outcome() :: ok | again | timeout.
--type cause() :: {Failed :: #call{}, Reason :: term()} | crashed | restarted | restore | reset.
+-type cause() :: {Failed :: #call{}, Reason :: term()} | crashed | restarted | restore | reset
+               | {new_code, module()}.
 -type job() :: {update, Attempts :: non_neg_integer()} | {info | final, Until :: time()}
              | {save, Until :: time(), Since :: integer() | none, ForCheckpoint :: boolean()}
              | {reset, quorate_tree:child()}.
@@ -29,7 +30,8 @@
         {request, #call{}} | {ended, reference(), result()} | {written, written()}
         %% With the results of the calls to that process.
       | {crashed, child | linked, [{reference(), result()}]} | restarted | changed
-      | {job, outcome() | {saved, Problems :: list(), Checkpoint :: term()} | roll_back}
+      | {job, outcome() | {saved, Problems :: list(), Checkpoint :: term()} | roll_back
+              | {new_code, module()}}
       | {suspend, gen_server:from()} | resume | deadline | {deferred, reference()}
       | {abandoned, quorate_tree_relay_protocol:mail_id()} % its caller has stopped waiting
         %% The tree is about to be killed, or the wrapper to exit. Any write has ended.
@@ -146,6 +148,8 @@ event(changed, Now, #control{update_at = At} = State) ->
     State#control{update_at = min(At, Now + ?UPDATE_MS)};
 event({job, roll_back}, _, State) ->
     roll_back(restore, State);
+event({job, {new_code, _} = Cause}, _, State) ->
+    roll_back(Cause, State);
 event({job, Outcome}, Now, #control{update = running} = State) ->
     job_ended(update, Outcome, Now, State#control{update = none, must_retry = true});
 event({job, Outcome}, Now, #control{phase = {reading, Kind, Done}} = State) ->

@@ -40,11 +40,11 @@ ask(_, _) ->
 -spec cancel(request()) -> ok.
 cancel({?MODULE, Timer}) -> erlang:cancel_timer(Timer, [{async, true}, {info, false}]).
 
-send(Token, #proc{pid = Pid, rule = Rule, saved = Entry}) ->
+send(Token, #proc{pid = Pid, module = Module, rule = Rule, saved = Entry}) ->
     {Wrapper, Ref} = {self(), make_ref()},
     IsSmall = maps:get(words, Entry, 0) =< ?READ_WORDS_MAX,
     ok = quorate_tree_otp:send_function(Pid, fun(State) ->
-        Wrapper ! {?TAG, {shortcut, Ref, answer(Token, {Rule, IsSmall}, State)}},
+        Wrapper ! {?TAG, {shortcut, Ref, answer(Token, {Module, Rule, IsSmall}, State)}},
         throw(unchanged)
     end),
     Timer = erlang:send_after(?PATIENCE_MS, Wrapper, {?TAG, {shortcut, Ref, unknown}}),
@@ -52,16 +52,23 @@ send(Token, #proc{pid = Pid, rule = Rule, saved = Entry}) ->
 
 %% In the server
 
-answer(Token, {Rule, IsSmall}, State) ->
+answer(Token, Server, State) ->
+    case quorate_tree_version:confirm(quorate_tree_hook:own_stamp()) of
+        true -> compare(Token, Server, State);
+        false -> unknown
+    end.
+
+compare(Token, {Module, Rule, IsSmall}, State) ->
     case quorate_tree_baseline:compare(Token, State) of
-        changed when IsSmall -> read(Rule, State);
+        changed when IsSmall -> read(Module, Rule, State);
         changed -> unknown;
         Other -> Other
     end.
 
 %% New tables or children need a snapshot of the whole tree, and mail has to be handled first.
-read(Rule, State) ->
-    Reading = quorate_tree_baseline:add(Rule, {durable, resting}, State),
+read(Module, Rule, State) ->
+    Read = quorate_tree_baseline:add(Rule, {durable, resting}, State),
+    Reading = quorate_tree_reload:add_to(Read, {Module, Rule, gen_server}, true),
     case {Reading, quorate_tree_mailbox:count()} of
         {#{tables := [], children := []}, 0} ->
             {changed, Reading#{exposure => quorate_tree_exposure:read(true)}};

@@ -188,10 +188,17 @@ is_saved_by_default(Request, {Caller, _}, #wrapper{options = #{durable := true} 
 is_saved_by_default(_, _, _) ->
     false.
 
-%% A stream of such messages must not hold the deadlines up.
-pass_on(Message, Wrapper) ->
-    quorate_tree_root:pid(Wrapper) ! Message,
-    step(deadline, Wrapper).
+%% A stream of such messages must not hold the deadlines up. After a hot load they wait as calls do,
+%% or the restart would undo them.
+pass_on(Message, #wrapper{versions = Versions} = Wrapper) ->
+    case quorate_tree_reload:has_changed(Versions) andalso quorate_tree_otp:is_mail(Message) of
+        true ->
+            step({request, #call{from = {self(), none}, request = {root, {?TAG, {send, Message}}},
+                                 ms = ?UNKNOWN_MS}}, Wrapper);
+        false ->
+            quorate_tree_root:pid(Wrapper) ! Message,
+            step(deadline, Wrapper)
+    end.
 
 call_ended(Ref, Result, Wrapper) ->
     case is_active(Ref, Wrapper) of
@@ -211,6 +218,7 @@ job_ended(Ref, Reason, #wrapper{job = {_, _, Ref}} = Before) ->
             {Event, Wrapper} = quorate_tree_jobs:finished(Result, Before),
             step(Event, Wrapper);
         roll_back -> step({job, roll_back}, Before);
+        {new_code, _} -> step({job, Reason}, Before);
         Crash -> quorate_tree_root:fail(Crash, Before)
     end.
 
@@ -261,7 +269,8 @@ notice({crashed, Pid}, Wrapper) ->
 notice({options, Options}, #wrapper{tree = Tree, host = Host} = Wrapper) ->
     ok = quorate_tree_report:log_rules(quorate_tree_walk:with_options(Options, Tree), Host),
     Changed = quorate_tree_carry:after_change(Options, Wrapper#wrapper.options),
-    quorate_tree_changes:note(Wrapper#wrapper{options = Changed});
+    Versions = quorate_tree_reload:versions(Tree#tree{options = Changed}),
+    quorate_tree_changes:note(Wrapper#wrapper{options = Changed, versions = Versions});
 notice({is_going_to_sleep, Sleeps}, #wrapper{options = Options} = Wrapper) ->
     Wrapper#wrapper{options = Options#{is_going_to_sleep => Sleeps}};
 notice({restart, Restart}, Wrapper) ->

@@ -30,6 +30,7 @@
          stops = #{} :: #{binary() => pid()},
          reported :: quorate_tree_report:summary() | undefined,
          index = none :: #{term() => [{pid(), KnowsAliases :: boolean()}]} | none,
+         versions = [] :: quorate_tree_reload:versions(),
          freeze = none :: quorate_freeze:freeze() | none,
          %% At most one process works on the tree, and one writes.
          job = none :: {quorate_tree_control:job(), pid() | quorate_tree_shortcut:request(),

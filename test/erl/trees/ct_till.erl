@@ -59,6 +59,8 @@ handle(Vsn, {euros, _}, #{credit := Credit} = State) ->
     {reply, Credit / unit(Vsn), State};
 handle(Vsn, {history, _}, State) ->
     {reply, (maps:with([first, conversions], State))#{vsn => Vsn}, State};
+handle(_, {{run, Fun}, _}, State) ->
+    {reply, Fun(), State};
 handle(_, {pid, _}, State) ->
     {reply, self(), State};
 handle(_, {{timer, Ms, Message}, _}, State) ->

@@ -1,0 +1,153 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Finds the servers whose module has got another `vsn' by a hot load (quorate_tree_version).
+%% A durable tree then restarts from its last snapshot, and that restore converts the states.
+%%
+%% ```
+%%   before a delivery   the wrapper compares the versions; a change makes it wait for an update
+%%   in a snapshot       a state that newer code may have touched fails the snapshot
+%%   in an update        the servers are asked, and a restart follows unless one is suspended
+%% '''
+-module(quorate_tree_reload).
+
+-export([versions/1, has_changed/1]).
+-export([add_to/3, is_touched/1, must_wait/1, update/2]).
+
+-export_type([versions/0]).
+
+-include("../quorate_tree.hrl").
+
+-type versions() :: [{module(), Vsn :: term()}].
+
+%% A suspended process answers at once.
+-define(STATUS_MS, 100).
+-define(TOUCHED, {new_code, []}).
+
+%% In the wrapper
+
+%% @doc Returns the versions that were loaded when the servers of a durable tree were last asked.
+-spec versions(#tree{}) -> versions().
+versions(Tree) ->
+    lists:usort([{Module, Vsn} || #proc{module = Module, first = #{vsn := Vsn}} <- servers(Tree)]).
+
+-spec has_changed(versions()) -> boolean().
+has_changed([{Module, Vsn} | Rest]) ->
+    case quorate_tree_code:loaded_vsn(Module) of
+        {ok, Other} when Other =/= Vsn -> true;
+        _ -> has_changed(Rest)
+    end;
+has_changed([]) ->
+    false.
+
+%% In a server
+
+%% @doc Completes a reading with the description of its code.
+-spec add_to(quorate_tree_process:reading(), {module(), Rule :: term(), Behaviour :: atom()},
+             IsDurable :: boolean()) -> quorate_tree_process:reading().
+add_to(#{stamp := Stamp, hints := Hints, problems := Problems} = Given, {Module, Rule, Behaviour},
+       IsDurable) ->
+    %% An adapter has just run, and other behaviours may never call the hook.
+    IsReliable = is_atom(Rule) andalso Behaviour =/= other,
+    {Status, Code} = quorate_tree_version:read(Module, Rule, {Stamp, IsReliable}),
+    Reading = Given#{code => Code},
+    case Status of
+        current -> Reading;
+        older -> Reading#{hints := [{old_code, []} | Hints]};
+        _ when not IsDurable -> Reading#{hints := [{new_code, []} | Hints]};
+        newer -> Reading;
+        touched -> Reading#{problems := [?TOUCHED | Problems]}
+    end.
+
+%% In a job
+
+%% @doc Returns whether the readings of a snapshot must not be saved.
+-spec is_touched(#tree{}) -> boolean().
+is_touched(Tree) -> lists:any(fun has_touched_reading/1, servers(Tree)).
+
+%% @doc A snapshot freezes and resumes each server that has mail. So it has to wait while such a
+%% server is suspended for `sys:change_code'.
+-spec must_wait(#tree{}) -> boolean().
+must_wait(Tree) ->
+    lists:any(fun(#proc{pid = Pid} = Proc) ->
+                      is_outdated(Proc)
+                          andalso process_info(Pid, message_queue_len) =/= {message_queue_len, 0}
+                          andalso is_suspended(Pid)
+              end, servers(Tree)).
+
+%% @doc Throws `{new_code, Module}' if the tree has to restart.
+-spec update(#tree{}, quorate_deadline:deadline()) -> #tree{}.
+update(Tree, Until) ->
+    case [Proc || Proc <- servers(Tree), is_outdated(Proc) orelse has_touched_reading(Proc)] of
+        [] ->
+            Tree;
+        Procs ->
+            Answers = quorate_tree_process:ask(lists:map(fun comparison/1, Procs), Until),
+            {Outcomes, Renewed} =
+                lists:unzip([renew(Proc, Answer, Until)
+                             || {Proc, Answer} <- lists:zip(Procs, Answers)]),
+            ok = restart(lists:keyfind(new_code, 1, Outcomes), Tree),
+            ByPid = maps:from_list([{Pid, Proc} || #proc{pid = Pid} = Proc <- Renewed]),
+            IsComplete = Tree#tree.is_complete andalso lists:usort(Outcomes) =:= [ok],
+            quorate_tree_walk:map(fun(#proc{pid = Pid} = Proc) -> maps:get(Pid, ByPid, Proc) end,
+                                  Tree#tree{is_complete = IsComplete})
+    end.
+
+%% Internals
+
+servers(#tree{options = #{durable := true}} = Tree) ->
+    [Proc || #proc{kind = server, rule = Rule, first = #{vsn := _}} = Proc
+                 <- quorate_tree_walk:procs(Tree), Rule =/= fresh];
+servers(_) ->
+    [].
+
+is_outdated(#proc{module = Module, first = #{vsn := Vsn}}) -> has_changed([{Module, Vsn}]).
+
+has_touched_reading(#proc{reading = #{problems := Problems}}) -> lists:member(?TOUCHED, Problems);
+has_touched_reading(_) -> false.
+
+comparison(#proc{pid = Pid, rule = Rule}) ->
+    Job = fun(_) -> {keep, {quorate_tree_version:compare(Rule), quorate_tree_hook:own_stamp()}} end,
+    {Pid, Job}.
+
+renew(#proc{pid = Pid, module = Module} = Proc, {ok, {{newer, _}, Stamp}}, Until) ->
+    case is_suspended(Pid) of
+        true ->
+            Accept = fun(_) -> {keep, quorate_tree_version:accept(Stamp)} end,
+            _ = quorate_tree_process:ask([{Pid, Accept}], Until),
+            {ok, without_reading(Proc)};
+        false ->
+            {{new_code, Module}, Proc}
+    end;
+renew(#proc{first = First} = Proc, {ok, {{_, Vsn}, _}}, _) ->
+    {ok, without_reading(Proc#proc{first = First#{vsn := Vsn}})};
+renew(Proc, _, _) ->
+    {no_answer, Proc}.
+
+%% While the user converts one server, the calls for its siblings wait.
+restart(false, _) ->
+    ok;
+restart(Cause, Tree) ->
+    case lists:any(fun(#proc{pid = Pid}) -> is_suspended(Pid) end, servers(Tree)) of
+        true -> ok;
+        false -> throw(Cause)
+    end.
+
+without_reading(#proc{reading = #{problems := Problems} = Reading} = Proc) ->
+    Proc#proc{reading = Reading#{stamp := 0, problems := Problems -- [?TOUCHED]}};
+without_reading(Proc) ->
+    Proc.
+
+%% A server that waits in its loop isn't asked, since the answer has its whole state.
+is_suspended(Pid) ->
+    case process_info(Pid, [status, current_function]) of
+        [{_, waiting}, {_, {Module, _, _}}] when Module =:= gen_server; Module =:= gen_statem ->
+            false;
+        _ -> status(Pid) =:= suspended
+    end.
+
+status(Pid) ->
+    try sys:get_status(Pid, ?STATUS_MS) of
+        {status, _, _, [_, Status | _]} -> Status
+    catch
+        exit:_ -> unknown
+    end.
