@@ -2,10 +2,13 @@
 %% A tree that ends with its first call, and each way to make that a saved call.
 -module(ct_voucher).
 
--export([issue/2, ways/0, redeem/3]).
+-export([issue/2, issue/3, ways/0, redeem/3]).
 
-issue(Id, Tree) ->
-    quorate:ensure_sandbox(Id, ct_plant:named(name(Id), 0), #{tree => Tree, timeout => 40000}).
+issue(Id, Tree) -> issue(Id, Tree, #{}).
+
+issue(Id, Tree, Options) ->
+    quorate:ensure_sandbox(Id, ct_plant:named(name(Id), 0),
+                           Options#{tree => Tree, timeout => 40000}).
 
 ways() -> [name, call, run].
 

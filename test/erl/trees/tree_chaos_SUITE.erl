@@ -4,6 +4,9 @@
 %% Each tree also has a clerk, whose acknowledged timers and monitors must each be handled once.
 %% Vouchers are trees that a call ends, so only one caller of each may get a reply.
 %% Durable diaries must keep all that a reply has shown, including that of a read.
+%% Tills always owe the reply to a long poll. Before each fault a higher version of their code is
+%% loaded, and each state must be converted once. Host 3 has the next release of an application,
+%% whose deployments are rolled back while its vouchers end.
 -module(tree_chaos_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
@@ -14,8 +17,9 @@
 
 -define(HOSTS, [1, 2, 3]).
 -define(BANKS, [north, south, west]).
--define(FAULTS, [crashes, move, kill, cut]).
+-define(FAULTS, [crashes, move, kill, cut, deploy]).
 -define(DIARIES, [red, green]).
+-define(TILLS, [left, right, deployed]).
 -define(CALLERS, 9).
 -define(WAIT, #{timeout => 40000}).
 
@@ -36,7 +40,9 @@ end_per_suite(Config) ->
 no_money_is_lost(Config) ->
     Seed = list_to_integer(os:getenv("SEED", "1")),
     _ = rand:seed(exsss, Seed),
-    _ = [ets:new(Table, [named_table, public]) || Table <- [workers, acknowledged, promises]],
+    _ = [ets:new(Table, [named_table, public])
+         || Table <- [workers, acknowledged, promises, tills]],
+    true = ets:insert(tills, {vsn, 1}),
     [start_member(Host, Config) || Host <- ?HOSTS],
     [start_worker(Host, Config) || Host <- ?HOSTS],
     lists:foreach(fun create/1, ?BANKS),
@@ -47,10 +53,15 @@ no_money_is_lost(Config) ->
     [until_ok(fun() -> ct_diary:create(Diary) end) || Diary <- ?DIARIES],
     Writers = [ct_trees:async(fun() -> rand:seed(exsss, {Seed, N, 2}), write(Diary) end)
                || {N, Diary} <- lists:enumerate(?DIARIES ++ ?DIARIES)],
+    lists:foreach(fun open_till/1, ?TILLS),
+    Payers = [ct_trees:async(fun() -> rand:seed(exsss, {Seed, N, 3}), pay(Till, 0, 0) end)
+              || {N, Till} <- lists:enumerate(?TILLS)],
+    Pollers = [ct_trees:async(fun() -> rand:seed(exsss, {Seed, N, 4}), poll(Till, 0) end)
+               || {N, Till} <- lists:enumerate(?TILLS)],
     Vouchers = [Each || _ <- lists:seq(1, list_to_integer(os:getenv("ROUNDS", "1"))),
                         {_, Fault} <- lists:sort([{rand:uniform(), F} || F <- ?FAULTS]),
                         Each <- with_vouchers(Fault, Config)],
-    [Pid ! stop || {Pid, _} <- Callers ++ Clients ++ Writers],
+    [Pid ! stop || {Pid, _} <- Callers ++ Clients ++ Writers ++ Payers ++ Pollers],
     Attempts = lists:sum([ct_trees:result(Caller) || Caller <- Callers]),
     lists:foreach(fun check/1, ?BANKS),
     lists:zipwith(fun check_clerk/2, ?BANKS, lists:map(fun ct_trees:result/1, Clients)),
@@ -58,6 +69,7 @@ no_money_is_lost(Config) ->
     ?assertEqual(1, lists:max([Count || {_, Count} <- Payments]), Payments),
     lists:foreach(fun ct_trees:result/1, Writers),
     lists:foreach(fun check_diary/1, ?DIARIES),
+    lists:zipwith3(fun check_till/3, ?TILLS, Payers, Pollers),
     {ok, Starts} = file:consult(audits(Config)),
     ct:pal("~b of ~b transfers acknowledged; ~b starts audited",
            [ets:info(acknowledged, size), Attempts, length(Starts)]),
@@ -96,6 +108,23 @@ check_diary(Diary) ->
            [Diary, length(Ways), length(Entries), length([Key || {Key, interrupted} <- Entries])]),
     ?assertEqual([], ct_diary:ways() -- Ways),
     ct_diary:check(Promises, Entries).
+
+check_till(Till, Payer, Poller) ->
+    Bounds = ct_trees:result(Payer),
+    ok = check_euros(until_ok(fun() -> ask_till(Till, euros, 5000) end), Bounds),
+    #{first := First, conversions := Steps, vsn := Last} =
+        until_ok(fun() -> ask_till(Till, history, 5000) end),
+    Replies = ct_trees:result(Poller),
+    ct:pal("till ~w: ~w payments, ~b polls answered, converted ~w", [Till, Bounds, Replies, Steps]),
+    ?assert(Replies > 0),
+    ?assertEqual(ets:lookup_element(tills, vsn, 2), Last),
+    {From, To} = lists:unzip(Steps),
+    ?assertEqual([First | To], From ++ [Last]),
+    ?assertEqual(lists:usort([First | To]), [First | To]).
+
+check_euros(Euros, {Acknowledged, Attempts} = Bounds) ->
+    ?assert(Euros == round(Euros) andalso Euros >= Acknowledged andalso Euros =< Attempts,
+            {Euros, Bounds}).
 
 %% The auditor's adapter, which runs at each start of a tree, before any call.
 
@@ -153,11 +182,14 @@ appointments(Bank, N) ->
         {error, _} -> Later
     end.
 
-%% Each host tries each voucher, around the beginning of the next fault.
-issue() ->
+issue(Options) ->
     Ids = [integer_to_binary(erlang:unique_integer([positive])) || _ <- lists:seq(1, 12)],
-    [until_ok(fun() -> ct_voucher:issue(Id, #{Option => true}) end)
+    [until_ok(fun() -> ct_voucher:issue(Id, #{Option => true}, Options) end)
      || Id <- Ids, Option <- [pick([save_calls, durable])]],
+    Ids.
+
+%% Each host tries each voucher, around the beginning of the next fault.
+redeem(Ids) ->
     [{Id, [redeem(Id, Host, pick(ct_voucher:ways()), rand:uniform(800)) || Host <- ?HOSTS]}
      || Id <- Ids].
 
@@ -176,6 +208,32 @@ use(Way, Diary) ->
     case anywhere(fun() -> ct_diary:use(Way, Diary, Key) end) of
         {ok, Promise} -> ets:insert(promises, {Key, Diary, {Way, Promise}});
         {error, _} -> false
+    end.
+
+open_till(Till) ->
+    Options = maps:from_list([{app, shop} || Till =:= deployed]),
+    All = maps:merge(?WAIT#{tree => #{durable => true}}, Options),
+    until_ok(fun() -> quorate:ensure_sandbox(Till, ct_till:child(Till), All) end).
+
+pay(Till, Acknowledged, Attempts) ->
+    Ask = fun(Request) -> anywhere(fun() -> ask_till(Till, Request, 1500) end) end,
+    Paid = Acknowledged + length([ok || {ok, ok} <- [Ask({add, 1})]]),
+    _ = [check_euros(Euros, {Paid, Attempts + 1}) || {ok, Euros} <- [Ask(euros)]],
+    _ = rand:uniform(10) =:= 1 andalso Ask(release),
+    receive stop -> {Paid, Attempts + 1}
+    after rand:uniform(50) -> pay(Till, Paid, Attempts + 1)
+    end.
+
+poll(Till, Replies) ->
+    Next = case anywhere(fun() -> ask_till(Till, poll, 4000) end) of
+               {ok, released} -> Replies + 1;
+               {error, _} -> timer:sleep(10), Replies
+           end,
+    receive stop -> Next after 0 -> poll(Till, Next) end.
+
+ask_till(Till, Request, Ms) ->
+    try {ok, gen_server:call({via, quorate_tree, Till}, Request, Ms)}
+    catch exit:Reason -> {error, Reason}
     end.
 
 await_progress() ->
@@ -198,10 +256,37 @@ pick(List) -> lists:nth(rand:uniform(length(List)), List).
 %% The faults
 
 with_vouchers(Fault, Config) ->
-    Vouchers = issue(),
-    fault(Fault, Config),
+    ok = hot_load(),
+    Vouchers = case Fault of
+                   deploy -> deploy(issue(#{app => shop}), issue(#{app => shop}));
+                   _ -> Redeemed = redeem(issue(#{})), fault(Fault, Config), Redeemed
+               end,
     await_progress(),
     Vouchers.
+
+hot_load() ->
+    Vsn = ets:update_counter(tills, vsn, 1),
+    lists:foreach(fun({_, Host}) -> ok = at(Host, fun() -> ct_till:load(Vsn) end) end,
+                  lists:sort([{rand:uniform(), Host} || Host <- ?HOSTS])).
+
+%% The early vouchers end during the promotion, and the late ones during the rollback. Their exits
+%% may pause the deployment.
+deploy(Early, Late) ->
+    Options = #{canary => 50, min_healthy_time => 0, auto_revert => false},
+    #{deployment := Number} = until_ok(fun() -> quorate_deployment:start(shop, Options) end),
+    Await = fun() -> until_ok(fun() -> quorate_deployment:await(Number, 40000) end) end,
+    _ = Await(),
+    First = redeem(Early),
+    _ = until_ok(fun() -> quorate_deployment:promote(Number) end),
+    _ = Await(),
+    [await(redeemed, fun() -> not is_process_alive(Pid) end) || {_, All} <- First, {Pid, _} <- All],
+    ?assertMatch([_ | _], [Id || Id <- Early, {ok, #{status := {failed, ended_in_deployment}}}
+                                                  <- [anywhere(fun() -> quorate:sandbox(Id) end)]]),
+    Second = redeem(Late),
+    timer:sleep(rand:uniform(800)),
+    _ = until_ok(fun() -> quorate_deployment:rollback(Number) end),
+    ?assertMatch(#{status := rolled_back}, Await()),
+    First ++ Second.
 
 fault(crashes, _) ->
     [begin
@@ -215,7 +300,8 @@ fault(crashes, _) ->
          anywhere(fun() -> quorate_tree:run(Bank, Work) end)
      end || _ <- lists:seq(1, 30), Bank <- ?BANKS];
 fault(move, _) ->
-    [until_ok(fun() -> quorate:move_sandbox(Id, node(), ?WAIT) end) || Id <- ?BANKS ++ ?DIARIES];
+    [until_ok(fun() -> quorate:move_sandbox(Id, node(), ?WAIT) end)
+     || Id <- ?BANKS ++ ?DIARIES ++ [left, right]];
 fault(kill, Config) ->
     {Host, Worker} = owner(pick(?BANKS)),
     bring_diary(Worker),
@@ -235,7 +321,8 @@ fault(cut, Config) ->
 
 bring_diary(#{node := Node}) ->
     Diary = pick(?DIARIES),
-    until_ok(fun() -> quorate:move_sandbox(Diary, Node, ?WAIT) end),
+    [until_ok(fun() -> quorate:move_sandbox(Id, Node, ?WAIT) end)
+     || Id <- [pick([left, right]), Diary]],
     [use(Way, Diary) || Way <- [start_task, cast]].
 
 owner(Bank) ->
@@ -257,6 +344,9 @@ start_worker(Host, Config) ->
                            #{netns => test_net:ns(?config(net, Config), Host), env => Env,
                              place => #{host => test_net:address(Host)},
                              args => ["-epmd_module", "quorate_epmd", "-connect_all", "false"]}),
+    Release = case Host of 3 -> "2"; _ -> "1" end,
+    ok = quorate_ct:call(Node, test_release, install, [#{shop => #{vsn => Release}}]),
+    ok = quorate_ct:call(Node, ct_till, load, [ets:lookup_element(tills, vsn, 2)]),
     Members = [#{node => list_to_atom(ct_net:member(I))} || I <- lists:uniq([Host | ?HOSTS])],
     ets:insert(workers, {Host, quorate_ct:attach(Node, Members, #{sandboxes => 100})}).
 
