@@ -78,8 +78,7 @@ start_child(Start, IsBack, #state{id = Id, epoch = Epoch, child = Child} = State
 with_origin(Context, IsBack, #state{child = #{start := {quorate_tree, _, _}}} = State) ->
     Origin = maps:merge(State#state.origin,
                         maps:with([timers_held, restored], State#state.options)),
-    Ending = maps:merge(maps:with([restart, is_untyped], State#state.child),
-                        maps:with([deployment], quorate_deployment_table:origin(State#state.id))),
+    Ending = maps:with([restart, is_untyped], State#state.child),
     Context#{origin => Origin#{is_back => IsBack, vm => quorate_start_state:vm(),
                                ending => Ending}};
 with_origin(Context, _, _) ->
@@ -103,6 +102,8 @@ call_start(#{version := Version} = Context, #state{child = Child, options = Opti
              #{start := {quorate_tree, _, _}} ->
                  IsDurable = quorate_tree_spec:is_durable_spec(Child),
                  ok = quorate_not_durable:put_durable(State#state.id, IsDurable),
+                 ok = quorate_birth:note(State#state.id, Child),
+                 ok = quorate_prefixes:note_child(Child),
                  quorate_node_table:put_tree(State#state.id, carried);
              #{} -> ok
          end,
@@ -258,6 +259,7 @@ ended(Reason, Restart, #state{id = Id, epoch = Epoch, limit = {Max, Period}} = S
     case {Restarts, Stays andalso length(Recent) < Max andalso Next} of
         {false, _} ->
             ok = log_deletion(Reason, State),
+            ok = quorate_first_start:finished(State#state.child),
             finish({stopped, final(Restart, Reason)}, State);
         {true, {restart, Loop}} ->
             ok = quorate_telemetry:crashed(Id, Epoch, Reason, restart),

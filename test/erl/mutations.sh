@@ -16,7 +16,7 @@ prepare() {
     cp -a "$top/_build/prod" _build
     [ ! -d "$top/_build/test" ] || cp -a "$top/_build/test" _build
     # The copy has no history from which a suite's earlier release could be built.
-    for release in 0.5 0.6.0 0.10.0; do "$top/test/compat/upgrade/build" $release; done
+    for release in 0.5 0.6.0 0.10.0 0.11.0; do "$top/test/compat/upgrade/build" $release; done
     ln -s "$top"/_build/{c,upgrade} _build
     export QUORATE_PROGRAM=$copy/priv/quorate QUORATE_EBIN=$copy/_build/prod/lib/quorate/ebin
 }
@@ -251,8 +251,8 @@ try_program() {
 }
 try_program tree_mail_is_dropped waits_read 's/ Message} || Message <- Mail\]/ Message} || Message <- []]/'
 try_program tree_references_are_stale restore 's/maps:merge(New, Refs)/maps:merge(Refs, New)/'
-try_program tree_timers_of_init_stay waits_restore 's/replaced(New, Awaited, History)/replaced(New, [], History)/'
-try_program tree_monitors_end waits_restore 's/erlang:monitor(process, To, \[{tag, Tag}\])/make_ref()/'
+try_program tree_timers_of_init_stay plain_restore 's/replaced(New, Awaited, History)/replaced(New, [], History)/'
+try_program tree_monitors_end resumed 's/erlang:monitor(process, To, \[{tag, Tag}\])/make_ref()/'
 try_program tree_timers_out_of_order waits_read 's/{How, Due + Offset, Ref, Message}/{How, -Due, Ref, Message}/'
 try_program durable_init_comes_back durable_restore 's/<- Ended\],$/<- Ended, Key =:= none],/' durable_moves
 try_program durable_keys_are_lost durable_restore 's/{Present, Values}, Until/{Present, Present}, Until/' durable_moves
@@ -260,6 +260,42 @@ try_program durable_intervals_end durable_read 's/-> quorate_tree_init_waits:is_
 try_program durable_work_sends_no_down interrupted 's/{Ref, Tag} <- Monitors/&, Tag =:= none/' durable_kills
 try_program durable_work_sends_no_exit interrupted 's/IsLinked andalso TrapsExits/IsLinked andalso not TrapsExits/' durable_kills
 try_program durable_calls_do_not_write changes 's/false -> Wrapper#wrapper{is_acknowledged = false}/false -> Wrapper/' durable_kills
+changes=erl/tree/wrapper/quorate_tree_changes.erl
+try read_trusts_a_failed_write $changes 's/note(Wrapper#wrapper{is_acknowledged = false})/note(Wrapper#wrapper{is_acknowledged = true})/' \
+    tree_read_safety_SUITE after_a_failed_write
+try read_needs_no_lease $changes 's/not quorate_tree_host:has_lease(.*;/Wrapper =:= none;/' \
+    tree_read_safety_SUITE without_a_lease
+# name, what sed changes, case
+try_shortcut() {
+    try "shortcut_misses_$1" erl/tree/process/quorate_tree_baseline.erl "$2" tree_shortcut_SUITE "$3"
+}
+try_shortcut the_state 's/^    State =:= Baseline#baseline.state/    State =:= State/' the_state
+try_shortcut the_dictionary '/andalso dictionary() =:=/d' the_dictionary
+try_shortcut the_seed '/andalso seed() =:=/d' the_generator
+try_shortcut labels '/andalso quorate_tree_extras:labels() =:=/d' a_label
+try_shortcut trap_exit 's/andalso traps_exits() =:= .*/andalso true./' trapping_exits
+try_shortcut the_trace 's/^    Known =:= Baseline#baseline.known/    Baseline =:= Baseline/' a_new_timer
+try_shortcut repeats '/andalso quorate_tree_repeats:verdicts/d' a_repeated_message
+try_shortcut a_new_timeout 's/Events#events.loop =:= none/Events =:= Events/' a_timeout
+try_shortcut links 's/\[links, registered_name\])/[registered_name])/' a_link
+try_shortcut the_name 's/\[links, registered_name\])/[links])/' a_name
+try_shortcut monitors '/andalso monitors() =:=/d' a_monitor_that_has_fired
+try_shortcut a_fired_timer 's/is_running\/1, maps:to_list(Waits)/is_running\/1, []/' a_timer_that_has_fired
+try_shortcut a_tick '/andalso quorate_deadline:now_ms() </d' a_tick
+try_shortcut new_work '/andalso not quorate_tree_work_table:has_started/d' a_spawned_process
+try_shortcut a_new_table '/andalso quorate_table_index:owned/d' a_table
+try_shortcut a_given_table '/andalso not quorate_table_index:is_owner/d' a_table_of_the_wrapper
+try_shortcut mail 's/^        andalso has_no_mail()/        andalso true/' mail
+try_shortcut the_token 's/^        #baseline{token = Token} = Baseline ->/        #baseline{} = Baseline ->/' \
+    a_reading_that_was_discarded
+try_shortcut a_lost_hook 's/ok = quorate_tree_hook:install(self()), unknown/compare_all(Baseline, State)/' \
+    a_missing_hook
+try_shortcut the_next_cast '/quorate_tree_activity:was_same/d' a_cast
+try_shortcut ended_work 's/has(work, Items)/has(none, Items)/' the_end_of_work
+try_shortcut an_ended_timeout 's/has(timeout, Items)/has(none, Items)/' a_timeout
+try_shortcut a_deleted_table 's/^is_simple(#{tables := \[\], /is_simple(#{/' a_table
+try shortcut_misses_a_detached_server erl/tree/base/quorate_tree_work_table.erl \
+    's/ orelse has_rows({detached, Owner})//' tree_shortcut_SUITE a_detached_server
 try durable_restart_spares_replies "$control" 's/join(Call, Call#call.began,/join(Call, none,/' \
     quorate_tree_control_SUITE random_events
 conclude

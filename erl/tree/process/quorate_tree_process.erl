@@ -4,7 +4,7 @@
 %% only be reached from within, so most of this runs in that process, between two of its messages.
 -module(quorate_tree_process).
 
--export([ask/2, send/3, await/2, await/3, attach/2, first/3, list/2, read/3, add_timeouts/3]).
+-export([ask/2, send/3, await/2, await/3, first/3, list/2, read/3, add_timeouts/3]).
 -export([after_start/1, create_tables/1, put_back/3]).
 
 -export_type([first/0, reading/0, table_key/0, answer/0, job/0]).
@@ -15,7 +15,7 @@
                    shape := quorate_tree_code:shape(), records := quorate_tree_code:records(),
                    hash := integer(), children := [pid()], after_start := boolean(),
                    hooked := Nanoseconds :: integer(), returned := integer(), ports := [port()],
-                   tables => [{table_key(), ets:tid()}], state_name => term(),
+                   tables => [{table_key(), ets:tid()}], state_name => term(), vsn => term(),
                    timeouts => quorate_tree_otp:timeouts()}.
 %% `body' is a map with `state', and possibly `dictionary', `links', `monitors', `trap_exit',
 %% `registered_name' and `canceled' timers. Anybody may change a public table, so its rows are not
@@ -72,7 +72,7 @@ await(Aliases, Until, {IsAwaited, Later}) ->
     Answers = maps:merge(InTime, collect(maps:from_keys(Late, timeout), length(Late), Later)),
     [begin true = erlang:demonitor(Alias), map_get(Alias, Answers) end || Alias <- Aliases].
 
-%% @doc Begins to watch a process that has just started, and those below it. It doesn't wait.
+%% Begins to watch a process that has just started, and those below it. It doesn't wait.
 -spec attach(pid(), Wrapper :: pid()) -> ok.
 attach(Pid, Wrapper) ->
     case quorate_tree_otp:is_server(Pid) of
@@ -144,7 +144,7 @@ read(Rule, Mode, IsDurable, State) ->
     {Parts, Problems} = try {without_items(IsDurable, body(Rule, State, Own)), []}
                         catch _:_ -> {body(carry, State, Own), [{adapter_failed, []}]}
                         end,
-    Extras = extras(Mode, Own),
+    Extras = extras(Rule, Mode, Own),
     Body = quorate_tree_terms:encode(maps:merge(Parts, Extras)),
     Handles = quorate_tree_members:without(element(2, Body)),
     ok = quorate_tree_hook:verify(State),
@@ -159,8 +159,9 @@ read(Rule, Mode, IsDurable, State) ->
                 hints => quorate_tree_extras:hints([Table || {_, Table} <- Tables]),
                 tables => [{Key, Table, quorate_tree_tables:options(Table),
                             quorate_tree_tables:rows(Table)} || {Key, Table} <- Tables]},
-    Read = with_waits(Rule, Mode, Own, with_likeness(Rule, {Parts, State}, First, Reading)),
-    Whole = case extras(Mode, Own) of % only now is it known who has seeded the generator
+    Waiting = with_waits(Rule, Mode, Own, with_likeness(Rule, {Parts, State}, First, Reading)),
+    Read = quorate_tree_repeats:read(map_get(behaviour, First), State, Waiting),
+    Whole = case extras(Rule, Mode, Own) of % only now is it known who has seeded the generator
                 Extras -> Read;
                 Newer -> Read#{body := quorate_tree_terms:encode(maps:merge(Parts, Newer))}
             end,
@@ -273,7 +274,9 @@ examine(Wrapper, Behaviour, Given) ->
     lists:foreach(Attach, Children),
     Tables = owned(Wrapper),
     ok = quorate_tree_extras:first(Tables),
-    First = #{stamps => Stamps, behaviour => Behaviour, made => made(Handles, Timers),
+    Version = quorate_tree_version:first(),
+    First = Version#{
+              stamps => Stamps, behaviour => Behaviour, made => made(Handles, Timers),
               children => Children, shape => quorate_tree_code:shape(Behaviour, State),
               records => quorate_tree_code:records(Behaviour, State),
               after_start => quorate_tree_after_start:is_waiting(),
@@ -382,8 +385,8 @@ can_replace(Timeouts, #{timeouts := OfInit, state_name := First},
 can_replace(_, _, _) ->
     false.
 
-extras(state, _) -> #{};
-extras(_, #own{labels = OfInit}) -> quorate_tree_extras:parts(OfInit).
+extras(_, state, _) -> #{};
+extras(Rule, _, #own{labels = OfInit}) -> quorate_tree_extras:parts(Rule, OfInit).
 
 body(_, _, #own{is_supervisor = true}) ->
     #{};

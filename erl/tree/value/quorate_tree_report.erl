@@ -51,6 +51,9 @@ summary(Tree) ->
     Procs = quorate_tree_walk:list(Tree),
     {not_carried([Each || {_, #proc{problems = [_ | _]}} = Each <- Procs], Tree#tree.options),
      case set_aside(Tree, Procs) of
+         [{Path, message, #{module := Module, has_stopped := true}} | _] ->
+             text(subject(Path, Module, []), "the timer on which it has stopped; if its loop has "
+                  "to go on, call Quorate.Tree.resend/2, and begin that loop in init");
          [{Path, message, #{module := Module}} | _] ->
              text(subject(Path, Module, []), "a message on which it exits after each restore");
          [{Path, held, #{module := Module}} | _] ->
@@ -122,11 +125,11 @@ hints(Procs, Tree) ->
         Hint <- quorate_tree_advice:of_process(Proc) ++ unlinked(Proc, Tree)].
 
 waits(Types, Procs, Host) ->
-    [maps:merge(wait(Type, Due, message(How, Bytes), Host),
+    [maps:merge(wait(Type, quorate_tree_item:due(Item), message(How, Bytes), Host),
                 (quorate_tree_advice:period(Item, Waits))#{path => Path, module => Module})
      || {Path, #proc{module = Module, reading = #{waits := #{items := Items} = Waits}}} <- Procs,
-        {How, Due, _, {Bytes, _, _}} = Item <- Items, Type <- Types,
-        Type =:= quorate_tree_value:type(How)].
+        Item <- Items, How <- [quorate_tree_item:how(Item)], Type <- Types,
+        Type =:= quorate_tree_value:type(How), {Bytes, _, _} <- [quorate_tree_item:term(Item)]].
 
 members(Procs) ->
     [#{path => Path, module => Module, process => Pid}
@@ -285,6 +288,9 @@ remedy(timer_starts_over, _) ->
 remedy(key_refused, [Name]) ->
     ["it couldn't register again in ", key(Name), "; start that before Quorate's sandboxes, or "
      "free the key, and restart the tree"];
+remedy(registry_layout, [Name]) ->
+    ["a broadcast can reach it before its state, because Quorate doesn't know the tables of ",
+     key(Name), "; subscribe with Quorate.Tree.after_start/1, or upgrade Quorate"];
 remedy(heir, _) ->
     "a table's heir is lost in a move; create the table and set its heir in init";
 remedy(generator, _) ->
@@ -386,6 +392,12 @@ remedy(fixed_name, _) ->
     "a fixed name allows one such tree per node; derive names from an argument, or use isolation";
 remedy(differs, _) ->
     "it differs after a restore; if a timer starts it, give it a name, or else give it an adapter";
+remedy(new_code, _) ->
+    "its module was loaded with a new vsn, and its state isn't converted; move the tree, put it to "
+    "sleep, or use sys:change_code";
+remedy(old_code, _) ->
+    "its module was loaded with a lower vsn, which can't start this state; load the newer code "
+    "again, or use sys:change_code";
 remedy(not_in_checkpoint, _) ->
     "a default checkpoint lacks it; switch while it is empty, or mark it as fresh";
 remedy(Type, _) ->

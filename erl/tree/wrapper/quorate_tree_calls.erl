@@ -12,34 +12,18 @@
 
 -dialyzer({no_improper_lists, await_down/2}).
 
+-define(DEPTH_MAX, 100).
+
 %% @doc `IsUpdated': the records have been updated since the call arrived. Only relayed messages
 %% can be `done' at once, or wait `behind' another.
 -spec deliver(#call{}, IsUpdated :: boolean(), #wrapper{}) ->
           {{ok, reference(), pid(), quorate_tree_hook:stamp()} | restarting | behind
            | {done, term()} | {error, no_child | ambiguous | {ended, rolled_back}}, #wrapper{}}.
-deliver(#call{request = {root, _}, is_saved = false} = Call, _, Wrapper) ->
-    {begin_call(Call, 0, Wrapper), Wrapper};
-deliver(#call{request = {call, _, _}} = Call, IsUpdated, #wrapper{index = none} = Wrapper) ->
-    deliver(Call, IsUpdated, Wrapper#wrapper{index = index(Wrapper#wrapper.tree)});
-deliver(#call{relayed = #relayed{}} = Call, IsUpdated, #wrapper{control = Control} = Wrapper) ->
-    case quorate_tree_control:is_behind(Call, Control) of
-        true -> {behind, Wrapper};
-        false -> note_stop(relay(Call, IsUpdated, Wrapper), Call, Wrapper)
-    end;
-%% A rollback or a restart since the stop may have brought the process back.
-deliver(#call{saves_stop_of = {Relay, _} = Stop, is_saved = IsSaved} = Call, IsUpdated, Before) ->
-    Wrapper = Before#wrapper{stops = maps:remove(Relay, Before#wrapper.stops)},
-    case {IsUpdated andalso is_whole(true, Before), is_stop_undone(Stop, IsSaved, Before)} of
-        {false, _} -> {restarting, Before};
-        {true, false} -> deliver(Call#call{saves_stop_of = none}, true, Wrapper);
-        {true, true} -> {{error, {ended, rolled_back}}, Wrapper}
-    end;
-deliver(#call{request = {call, _, _}, is_saved = false} = Call, _, Wrapper) ->
-    {begin_call(Call, 0, Wrapper), Wrapper};
-deliver(Call, IsUpdated, Wrapper) ->
-    case is_whole(IsUpdated, Wrapper) of
-        true -> {begin_call(Call, quorate_tree_hook:now(), Wrapper), Wrapper};
-        false -> {restarting, Wrapper}
+deliver(Call, IsUpdated, #wrapper{versions = Versions} = Wrapper) ->
+    case not IsUpdated andalso quorate_tree_reload:has_changed(Versions)
+        andalso runs_a_callback(Call) of
+        true -> {restarting, Wrapper};
+        false -> dispatch(Call, IsUpdated, Wrapper)
     end.
 
 %% @doc Returns the results of the calls to a crashed child. So its callers get the exit reason,
@@ -64,6 +48,8 @@ finish({count, Failure}, #wrapper{host = Host}) ->
     quorate_tree_host:tell(Failure, Host);
 finish({acknowledge, From}, _) ->
     quorate_remote:reply(From, ok);
+finish({reply, #call{request = {root, {?TAG, {send, _}}}}, _}, _) ->
+    ok;
 finish({reply, #call{request = {root, _}, from = From}, {ok, Reply}}, _) ->
     quorate_remote:reply(From, Reply);
 finish({reply, #call{request = {root, _}, is_saved = true, from = From}, {error, Reason}},
@@ -76,6 +62,39 @@ finish({reply, #call{from = From, request = Request}, Result}, #wrapper{host = H
                          quorate_tree_host:reply(Request, result(Request, Result, Wrapper), Host)).
 
 %% Internals
+
+%% A user who converts a process by its name looks it up, and sends it system messages.
+runs_a_callback(#call{request = {call, _, find}, relayed = #relayed{}}) -> false;
+runs_a_callback(#call{request = {call, _, {system, _}}, relayed = #relayed{}}) -> false;
+runs_a_callback(#call{}) -> true.
+
+dispatch(#call{request = {root, {?TAG, {send, Message}}}}, _, Wrapper) ->
+    root(Wrapper) ! Message,
+    {{done, sent}, Wrapper};
+dispatch(#call{request = {root, _}, is_saved = false} = Call, _, Wrapper) ->
+    {begin_call(Call, 0, Wrapper), Wrapper};
+dispatch(#call{request = {call, _, _}} = Call, IsUpdated, #wrapper{index = none} = Wrapper) ->
+    dispatch(Call, IsUpdated, Wrapper#wrapper{index = index(Wrapper#wrapper.tree)});
+dispatch(#call{relayed = #relayed{}} = Call, IsUpdated, #wrapper{control = Control} = Wrapper) ->
+    case quorate_tree_control:is_behind(Call, Control) of
+        true -> {behind, Wrapper};
+        false -> note_stop(relay(Call, IsUpdated, Wrapper), Call, Wrapper)
+    end;
+%% A rollback or a restart since the stop may have brought the process back.
+dispatch(#call{saves_stop_of = {Relay, _} = Stop, is_saved = IsSaved} = Call, IsUpdated, Before) ->
+    Wrapper = Before#wrapper{stops = maps:remove(Relay, Before#wrapper.stops)},
+    case {IsUpdated andalso is_whole(true, Before), is_stop_undone(Stop, IsSaved, Before)} of
+        {false, _} -> {restarting, Before};
+        {true, false} -> dispatch(Call#call{saves_stop_of = none}, true, Wrapper);
+        {true, true} -> {{error, {ended, rolled_back}}, Wrapper}
+    end;
+dispatch(#call{request = {call, _, _}, is_saved = false} = Call, _, Wrapper) ->
+    {begin_call(Call, 0, Wrapper), Wrapper};
+dispatch(Call, IsUpdated, Wrapper) ->
+    case is_whole(IsUpdated, Wrapper) of
+        true -> {begin_call(Call, quorate_tree_hook:now(), Wrapper), Wrapper};
+        false -> {restarting, Wrapper}
+    end.
 
 %% The plain caller of a tree's pid has to exit, since it would take an error for the reply.
 fail_call(From, {ended, Reason}, Host) ->
@@ -168,10 +187,13 @@ pass(Failure, _) ->
 find_holder({child, Child}, Index) ->
     find(quorate_tree_value:target(Child), Index);
 find_holder(Target, Index) ->
-    case quorate_tree_relay_protocol:holder(Target) of
-        {Pid, Value} when is_map_key({?TAG, Pid}, Index) ->
+    Holder = quorate_tree_relay_protocol:holder(Target),
+    case {Holder, below_fresh(Holder, Index)} of
+        {{Pid, Value}, _} when is_map_key({?TAG, Pid}, Index) ->
             {ok, hd(map_get({?TAG, Pid}, Index)), Value};
-        _ ->
+        {_, {ok, _, _} = Found} ->
+            Found;
+        {_, {error, no_child}} ->
             case find(quorate_tree_relay_protocol:child(Target), Index) of
                 restarting -> restarting;
                 _ -> {error, no_child}
@@ -185,15 +207,60 @@ find(Child, Index) ->
                 true -> {ok, Address, undefined};
                 false -> restarting
             end;
-        [] -> {error, no_child};
-        _ -> {error, ambiguous}
+        [] ->
+            below_fresh(holder(Child), Index);
+        _ ->
+            {error, ambiguous}
+    end.
+
+holder({Scope, Key}) ->
+    case tree_name(Scope, fun(Id) -> {Id, Key} end) of
+        none when is_atom(Scope) -> quorate_tree_relay_protocol:holder({key, Scope, Key});
+        Holder -> Holder
+    end;
+holder(Name) ->
+    case is_atom(Name) andalso is_pid(whereis(Name)) of
+        true -> {whereis(Name), undefined};
+        false -> tree_name(Name, fun(Id) -> Id end)
+    end.
+
+tree_name(AnyId, ToName) ->
+    case quorate_tree_names:id(AnyId) of
+        {ok, Id} -> quorate_tree_relay_protocol:holder({name, ToName(Id)});
+        error -> none
+    end.
+
+%% A fresh server is never asked for its children. They get no state, so they needn't wait for one.
+below_fresh({Pid, Value}, Index) when is_pid(Pid), not is_map_key({?TAG, Pid}, Index) ->
+    case {is_fresh(Pid, Index, ?DEPTH_MAX), quorate_tree_otp:kind(Pid)} of
+        {true, {Kind, _}} -> {ok, {Pid, Kind =/= plain}, Value};
+        _ -> {error, no_child}
+    end;
+below_fresh(_, _) ->
+    {error, no_child}.
+
+%% The nearest known ancestor decides. Only the root's start function runs in this process.
+is_fresh(_, _, 0) ->
+    false; % the name of an ancestor may belong to a descendant by now
+is_fresh(Pid, Index, _) when Pid =:= self() ->
+    lists:all(fun({Root, _}) -> is_map_key({?TAG, fresh, Root}, Index) end, map_get([], Index));
+is_fresh(Pid, Index, _) when is_map_key({?TAG, Pid}, Index) ->
+    is_map_key({?TAG, fresh, Pid}, Index);
+is_fresh(Pid, Index, Steps) ->
+    case quorate_tree_runtime:living_ancestor(Pid) of
+        none -> false;
+        Ancestor -> is_fresh(Ancestor, Index, Steps - 1)
     end.
 
 index(Tree) ->
     Names = [{Name, address(Proc)}
              || {Path, #proc{pid = Pid} = Proc} <- quorate_tree_walk:list(Tree),
-                node(Pid) =:= node(), Name <- [{?TAG, Pid} | quorate_tree_walk:names(Path, Proc)]],
+                node(Pid) =:= node(),
+                Name <- own_keys(Proc) ++ quorate_tree_walk:names(Path, Proc)],
     maps:groups_from_list(fun({Name, _}) -> Name end, fun({_, Address}) -> Address end, Names).
+
+own_keys(#proc{pid = Pid, rule = fresh}) -> [{?TAG, Pid}, {?TAG, fresh, Pid}];
+own_keys(#proc{pid = Pid}) -> [{?TAG, Pid}].
 
 address(#proc{pid = Pid, first = #{behaviour := other}}) -> {Pid, false};
 address(#proc{pid = Pid, kind = Kind}) -> {Pid, Kind =/= plain}.

@@ -136,6 +136,13 @@ handle(?CALL(From, {?TAG, work, _, _}), #wrapper{host = Host} = Wrapper) ->
     Wrapper;
 handle(?CALL(From, {?TAG, {call, {?TAG, unsaved}, Request}, _, Ms}), Wrapper) ->
     step({request, #call{from = From, request = Request, ms = Ms}}, Wrapper);
+handle(?CALL(From, {?TAG, checkpoint, false, Ms}), #wrapper{control = Control} = Before) ->
+    Active = maps:values(quorate_tree_control:active(Control)),
+    Wrapper = case [Call || #call{is_saved = true, is_deferred = false} = Call <- Active] of
+                  [] -> Before;
+                  _ -> notice(blocked, Before) % the snapshot has to wait for these
+              end,
+    step({request, #call{from = From, request = checkpoint, ms = Ms}}, Wrapper);
 handle(?CALL(From, {?TAG, Request, IsAsked, Ms}), Wrapper) ->
     IsSaved = IsAsked orelse is_saved_by_default(Request, From, Wrapper),
     step({request, #call{from = From, request = Request, is_saved = IsSaved, ms = Ms}}, Wrapper);
@@ -181,10 +188,17 @@ is_saved_by_default(Request, {Caller, _}, #wrapper{options = #{durable := true} 
 is_saved_by_default(_, _, _) ->
     false.
 
-%% A stream of such messages must not hold the deadlines up.
-pass_on(Message, Wrapper) ->
-    quorate_tree_root:pid(Wrapper) ! Message,
-    step(deadline, Wrapper).
+%% A stream of such messages must not hold the deadlines up. After a hot load they wait as calls do,
+%% or the restart would undo them.
+pass_on(Message, #wrapper{versions = Versions} = Wrapper) ->
+    case quorate_tree_reload:has_changed(Versions) andalso quorate_tree_otp:is_mail(Message) of
+        true ->
+            step({request, #call{from = {self(), none}, request = {root, {?TAG, {send, Message}}},
+                                 ms = ?UNKNOWN_MS}}, Wrapper);
+        false ->
+            quorate_tree_root:pid(Wrapper) ! Message,
+            step(deadline, Wrapper)
+    end.
 
 call_ended(Ref, Result, Wrapper) ->
     case is_active(Ref, Wrapper) of
@@ -204,6 +218,7 @@ job_ended(Ref, Reason, #wrapper{job = {_, _, Ref}} = Before) ->
             {Event, Wrapper} = quorate_tree_jobs:finished(Result, Before),
             step(Event, Wrapper);
         roll_back -> step({job, roll_back}, Before);
+        {new_code, _} -> step({job, Reason}, Before);
         Crash -> quorate_tree_root:fail(Crash, Before)
     end.
 
@@ -227,6 +242,18 @@ notice({used, Pid, How}, #wrapper{host = Host} = Wrapper) ->
 notice({stalled, Servers}, Wrapper) ->
     ok = quorate_tree_deadlock:explain(Servers, Wrapper),
     Wrapper;
+notice({shortcut, Ref, {missed, Keys}}, #wrapper{job = {_, _, Ref}} = Wrapper) ->
+    quorate_tree_root:fail({shortcut_missed, Keys}, Wrapper);
+notice({shortcut, Ref, Answer}, #wrapper{job = {_, _, Ref}} = Before) ->
+    case quorate_tree_jobs:after_shortcut(Answer, Before) of
+        {none, Wrapper} -> Wrapper;
+        {Event, Wrapper} -> step(Event, Wrapper)
+    end;
+notice({shortcut, _, _}, Wrapper) ->
+    Wrapper; % it comes too late
+notice(blocked, #wrapper{host = Host} = Wrapper) ->
+    ok = quorate_tree_host:tell(blocked, Host),
+    Wrapper;
 notice({fetch, Job, What}, Wrapper) ->
     quorate_tree_jobs:fetch(Job, What, Wrapper);
 notice({ran, Ref, Result}, Wrapper) ->
@@ -242,11 +269,12 @@ notice({crashed, Pid}, Wrapper) ->
 notice({options, Options}, #wrapper{tree = Tree, host = Host} = Wrapper) ->
     ok = quorate_tree_report:log_rules(quorate_tree_walk:with_options(Options, Tree), Host),
     Changed = quorate_tree_carry:after_change(Options, Wrapper#wrapper.options),
-    quorate_tree_changes:note(Wrapper#wrapper{options = Changed});
+    Versions = quorate_tree_reload:versions(Tree#tree{options = Changed}),
+    quorate_tree_changes:note(Wrapper#wrapper{options = Changed, versions = Versions});
 notice({is_going_to_sleep, Sleeps}, #wrapper{options = Options} = Wrapper) ->
     Wrapper#wrapper{options = Options#{is_going_to_sleep => Sleeps}};
-notice({restart, Restart}, #wrapper{ending = Terms} = Wrapper) ->
-    Wrapper#wrapper{ending = maps:merge(maps:with([deployment], Terms), Restart)};
+notice({restart, Restart}, Wrapper) ->
+    Wrapper#wrapper{ending = Restart};
 notice({root_restored, _}, Wrapper) ->
     Wrapper;
 notice({hook_failed, Why}, Wrapper) ->
