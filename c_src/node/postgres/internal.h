@@ -214,6 +214,10 @@ struct postgres {
     struct migration migration;
     struct copied_ids *copied; /* owned; NULL until it is needed */
     struct connected connected[MEMBERS_MAX];
+    struct {
+        uint64_t own_ms;  /* the last that this member has found; 0: none */
+        uint64_t tell_ms; /* when the others are told again */
+    } trouble;
     uint32_t alone_ticks; /* as a leader that alone lacks the database */
 };
 
@@ -453,6 +457,12 @@ int others_receive_fenced(struct node *node, struct link *link,
                           struct bytes message, struct blob *shared) MUST_USE;
 void others_tell(struct node *node); /* the result of a probe */
 void others_tick(struct node *node);
+
+/* --- trouble.c ------------------------------------------------------------ */
+
+void trouble_tick(struct node *node);
+int trouble_receive(struct node *node, struct link *link, struct bytes message,
+                    struct blob *shared) MUST_USE;
 
 /* calls.c */
 extern const struct handler store_handlers[];

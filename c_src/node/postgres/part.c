@@ -195,6 +195,9 @@ static void tick(struct node *node)
         lost_rows_continue(node);
         node->postgres->adoption.is_paused = false;
     }
+    if (!is_spare) {
+        trouble_tick(node);
+    }
     evicted_tasks_tick(node);
     others_tick(node);
     choice_tick(node);
@@ -287,6 +290,7 @@ static const struct member_message messages[] = {
     {.kind = "postgres_fenced",
      .is_binary = true,
      .receive = others_receive_fenced},
+    {.kind = "postgres_trouble", .is_binary = true, .receive = trouble_receive},
     {.kind = "postgres_proof",
      .is_binary = true,
      .receive = switchover_receive},

@@ -33,6 +33,7 @@
  *   switchover.c   proves that a promoted standby has lost nothing
  *   watch.c        probes the database, and decides the status
  *   others.c       which other members reach the database
+ *   trouble.c      when any member last had trouble with it
  *   census.c       counts what `store accept` would lose
  *   calls.c        status, migrate and accept */
 #ifndef QUORATE_NODE_POSTGRES_POSTGRES_H

@@ -6,6 +6,7 @@
  * evidence: sandboxes that sleep prove nothing. */
 #include "api/deployment.h"
 #include "base/mem.h"
+#include "base/numbers.h"
 #include "node/releases/internal.h"
 #include "node/releases/verdict.h"
 
@@ -103,6 +104,8 @@ static void add_rollout(struct node *node, const struct deployment *deployment)
     if (i < RELEASE_APPS_MAX &&
         (rollouts[i] = mem_alloc(sizeof(*rollouts[i]))) != NULL) {
         rollouts[i]->number = deployment->number;
+        rollouts[i]->unused_ms = u64_minus(
+            node->now_ms, u64_minus(sys_wall_ms(), deployment->started_ms));
         begin_stage(node, rollouts[i], deployment);
     }
 }
@@ -401,6 +404,18 @@ static bool is_past_probation(const struct rollout *rollout,
                                rules->healthy_deadline_ms + PROBATION_MS;
 }
 
+/* Returns whether the database may have caused the failures. Its trouble can't
+ * explain those of a release that hadn't run yet. A member doesn't know what
+ * happened before its own start, and assumes the worst. */
+static bool may_be_outage(const struct node *node,
+                          const struct rollout *rollout)
+{
+    uint64_t at_ms = u64_max(node->database_trouble_ms, node->started_ms);
+
+    return rollout->census.in_database > 0 && at_ms > rollout->unused_ms &&
+           node->now_ms < at_ms + OUTAGE_MS;
+}
+
 /* Without an old worker a rollback would leave the sandboxes nowhere to run.
  * Failures that an outage of the database may have caused drop no writes. */
 static void fail(struct node *node, struct rollout *rollout,
@@ -408,8 +423,7 @@ static void fail(struct node *node, struct rollout *rollout,
 {
     if (deployment->rules.auto_revert != 0 && deployment->overruled == 0 &&
         !is_past_probation(rollout, deployment) &&
-        (!deployment->changes_schema ||
-         node->now_ms >= rollout->revert_due_ms) &&
+        (!deployment->changes_schema || !may_be_outage(node, rollout)) &&
         releases_count_workers(&node->machine.registry,
                                bytes_of_string(deployment->app),
                                &deployment->from) > 0) {
@@ -444,15 +458,15 @@ static void judge(struct node *node, struct rollout *rollout,
 {
     /* During an adoption, the census lacks sandboxes that should run. */
     bool is_complete = !node->machine.registry.is_incomplete;
-    bool is_outage = !node->has_database && rollout->census.in_database > 0;
+    bool is_outage = rollout->census.in_database > 0 &&
+ (!node->has_database || node_has_database_trouble(node));
     struct reason reason;
 
     if (is_complete) {
         follow_health(node, rollout, deployment);
     }
-    /* An outage can't explain the failures of a release that hasn't run. */
-    if (is_outage && mode_may_have_writes(&node->machine, deployment)) {
-        rollout->revert_due_ms = node->now_ms + OUTAGE_MS;
+    if (!mode_may_have_writes(&node->machine, deployment)) {
+        rollout->unused_ms = node->now_ms;
     }
     if (!is_complete || is_outage) {
         /* Sandboxes can't move or start, so the deadlines begin later. */

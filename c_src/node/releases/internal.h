@@ -177,7 +177,7 @@ struct rollout {
     uint64_t evidence_ms;   /* when that survey began; 0: there is none */
     uint64_t survey_ms;     /* when the last survey began */
     uint64_t step_due_ms;   /* no proposal before */
-    uint64_t revert_due_ms; /* no verdict drops writes before */
+    uint64_t unused_ms; /* the release had no sandbox until then, at least */
     struct moves moves;
 };
 

@@ -84,6 +84,9 @@ struct node {
     uint64_t started_ms;
     bool has_database;     /* PostgreSQL was available at the last tick */
     bool is_database_down; /* calls don't wait for it; as of the last tick */
+    /* When any member last found PostgreSQL locked, slow or unreachable
+     * (node/postgres/trouble.c); 0: never. */
+    uint64_t database_trouble_ms;
     struct lease_limit lease_limit;
     bool is_ready;   /* caught up with the log since the start */
     bool is_leaving; /* shutting down: gives back leases and leadership first */
@@ -175,6 +178,14 @@ static inline uint32_t node_sleeping_max(const struct node *node)
 {
     return node->lowered.sleeping_max != 0 ? node->lowered.sleeping_max
                                            : node->settings->sleeping_max;
+}
+
+static inline bool node_has_database_trouble(const struct node *node)
+{
+    const uint64_t recent_ms = 3000; /* several probes */
+
+    return node->database_trouble_ms != 0 &&
+           node->now_ms < node->database_trouble_ms + recent_ms;
 }
 
 /* Returns whether this is a new cluster that creates nothing before it has its

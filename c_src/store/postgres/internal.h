@@ -42,6 +42,7 @@ struct pg_lane {
     uint32_t losses;    /* batches in a row without a connection or an answer */
     uint64_t slow_ms;   /* spent on slow batches in a row */
     uint64_t locked_ms; /* on batches in a row that have timed out on a lock */
+    uint64_t overdue_ms; /* when the batch under way is slow; 0: never */
     size_t count;
     struct pg_slot slots[PG_BATCH_JOBS_MAX]; /* sorted by id */
 };
@@ -52,6 +53,7 @@ struct pg_store {
     pthread_mutex_t lock; /* for the queues, and all below */
     struct pg_lane lanes[PG_LANES];
     struct list done;
+    bool was_troubled; /* see pg_store_take_trouble() */
     uint64_t probes;   /* that have ended */
     struct map rows;   /* pg_cache.c: by id */
     struct list aging; /* the same, the least recently written first */

@@ -132,6 +132,7 @@ struct pg_job {
     struct pg_probe *probe;       /* owned */
     struct pg_range range;
     void *user;
+    uint64_t submitted_ms;
 
     /* 0; ERR_NOT_FOUND: the request needs an entry; ERR_STALE_EPOCH: `logged`
      * is too old; ERR_REFUSED: the state is lost; or an error of pg_run(). */

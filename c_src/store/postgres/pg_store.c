@@ -19,6 +19,7 @@ enum {
      * commit fails no call. Trouble is reported from these sums on. */
     LASTING_LOSSES = 3,
     LASTING_SLOW_MS = 3000,
+    BYTES_A_MS = 8192, /* a large state may take longer than SLOW_MS */
     LOOK_AHEAD_MAX = 4 * PG_BATCH_JOBS_MAX,
 };
 
@@ -80,6 +81,10 @@ static void gather(struct pg_lane *lane)
     size_t size = 0;
 
     lane->count = 0;
+    lane->overdue_ms = is_control(first) && first->type != PG_PROBE
+                           ? 0
+                           : first->submitted_ms + SLOW_MS +
+                                 first->size / BYTES_A_MS;
     for (int i = 0; i < LOOK_AHEAD_MAX && next != &lane->queue &&
                     lane->count < PG_BATCH_JOBS_MAX;
          i++) {
@@ -101,6 +106,11 @@ static void gather(struct pg_lane *lane)
     }
 }
 
+static bool is_overdue(const struct pg_lane *lane)
+{
+    return lane->overdue_ms != 0 && clock_now_ms() >= lane->overdue_ms;
+}
+
 /* Tells the first job of a batch whether its lane has lasting trouble. Scans
  * and the like may be slow on a healthy server. */
 static void note_trouble(struct pg_lane *lane, int rv)
@@ -109,12 +119,16 @@ static void note_trouble(struct pg_lane *lane, int rv)
     uint64_t waited_ms = lane->link.waited_ms;
 
     lane->link.waited_ms = 0;
+    lane->store->was_troubled |=
+        rv == ERR_CLOSED || rv == ERR_NO_SPACE || is_overdue(lane);
+    lane->overdue_ms = 0;
     lane->losses = rv == ERR_CLOSED ? lane->losses + 1 : 0;
     job->lacks_connection = lane->losses >= LASTING_LOSSES;
     if (!is_control(job)) {
         bool is_locked =
             rv == ERR_BUSY && strcmp(lane->link.code, PG_LOCK_TIMEOUT) == 0;
 
+        lane->store->was_troubled |= is_locked;
         lane->locked_ms = is_locked ? lane->locked_ms + waited_ms : 0;
         job->is_locked_out = lane->locked_ms >= LASTING_SLOW_MS;
     }
@@ -326,6 +340,7 @@ void pg_store_submit(struct pg_store *store, struct pg_job *job)
 {
     struct pg_lane *lane = lane_of(store, job);
 
+    job->submitted_ms = clock_now_ms();
     if (job->type != PG_PROBE) {
         list_append(&lane->gathered, &job->link);
         return;
@@ -356,6 +371,20 @@ void pg_store_take(struct pg_store *store, struct list *done)
     (void)pthread_mutex_lock(&store->lock);
     list_append_all(done, &store->done);
     (void)pthread_mutex_unlock(&store->lock);
+}
+
+bool pg_store_take_trouble(struct pg_store *store)
+{
+    bool was_troubled;
+
+    (void)pthread_mutex_lock(&store->lock);
+    was_troubled = store->was_troubled;
+    store->was_troubled = false;
+    for (int i = 0; i < PG_LANES; i++) {
+        was_troubled |= is_overdue(&store->lanes[i]);
+    }
+    (void)pthread_mutex_unlock(&store->lock);
+    return was_troubled;
 }
 
 void pg_store_why(struct pg_store *store, enum pg_job_type type,

@@ -36,6 +36,10 @@ void pg_store_release(struct pg_store *store);
 /* Appends the jobs that are done to a list. */
 void pg_store_take(struct pg_store *store, struct list *done);
 
+/* Returns whether the server has been locked, slow, full or unreachable since
+ * the last call, however briefly. A statement that it refuses doesn't count. */
+bool pg_store_take_trouble(struct pg_store *store);
+
 /* Copies the text of the last error of a job of this type; "": none. */
 void pg_store_why(struct pg_store *store, enum pg_job_type type,
                   char ret_why[PG_WHY_SIZE_MAX]);

@@ -201,6 +201,9 @@ fail_after_outage(struct fixture *f, bool changes_schema, bool has_begun)
     f->node->releases->pass.due_ms = UINT64_MAX;
     rollout->census.in_database = 1;
     deployment->sandboxes = has_begun ? 1 : 0;
+    rollout->unused_ms = f->node->now_ms - 1;
+    f->node->started_ms = rollout->unused_ms;
+    f->node->database_trouble_ms = f->node->now_ms;
     assert_false(proposes_a_step(f->node, rollout));
     f->node->has_database = true;
     deployment->sandboxes = 1;
