@@ -203,6 +203,8 @@ uint64_t consensus_oldest_segment(const struct node *node);
  * an older segment while that snapshot exists. The caller repeats it. */
 void consensus_replace_snapshot(struct node *node);
 void consensus_replace_segments(struct node *node);
+/* The same for the file that names the newest segment. */
+void consensus_replace_mark(struct node *node);
 
 /* --- For status ----------------------------------------------------------- */
 

@@ -193,6 +193,11 @@ uint64_t consensus_restored_index(const struct node *node)
     return node->consensus->snapshot.told.last_index;
 }
 
+void consensus_replace_mark(struct node *node)
+{
+    wal_rewrite_mark(node->consensus->wal);
+}
+
 uint64_t consensus_oldest_segment(const struct node *node)
 {
     return wal_oldest_segment(node->consensus->wal);

@@ -56,6 +56,7 @@ struct dir_probe {
 
     char dir[PATH_MAX]; /* the thread's own, from here on */
     struct watched files[WATCHED];
+    bool lacks_mark; /* it is deleted, empty or overwritten */
     int write_fd;
     uint32_t failed_writes; /* in a row */
 };
@@ -79,7 +80,8 @@ static void follow_log(struct dir_probe *probe)
     uint64_t newest;
     int rv = wal_mark_get(probe->files[DIRECTORY].fd, &newest);
 
-    if (rv == ERR_NOT_FOUND || segment->misses >= ROUNDS_MIN) {
+    probe->lacks_mark = rv == ERR_NOT_FOUND || rv == ERR_MALFORMED;
+    if (probe->lacks_mark || segment->misses >= ROUNDS_MIN) {
         return;
     }
     if (rv == 0) {
@@ -133,7 +135,12 @@ static const char *find_missing(struct dir_probe *probe)
     open_new_files(probe);
     compare(probe->dir, &files[DIRECTORY]);
     for (size_t i = DIRECTORY + 1; i < WATCHED; i++) {
-        if (files[DIRECTORY].misses == 0 && files[i].fd >= 0) {
+        if (files[DIRECTORY].misses > 0 || files[i].fd < 0) {
+            continue;
+        }
+        if (i == MARK && probe->lacks_mark) {
+            files[i].misses++;
+        } else {
             compare(probe->dir, &files[i]);
         }
     }
@@ -143,6 +150,18 @@ static const char *find_missing(struct dir_probe *probe)
         }
     }
     return "";
+}
+
+/* A new mark beside missing files would keep a directory from being deleted, or
+ * from being moved back. */
+static bool lacks_only_mark(const struct dir_probe *probe)
+{
+    for (size_t i = 0; i < WATCHED; i++) {
+        if (i != MARK && probe->files[i].misses > 0) {
+            return false;
+        }
+    }
+    return probe->lacks_mark;
 }
 
 static bool is_absent(const struct dir_probe *probe, const char *name)
@@ -214,6 +233,7 @@ run_round(struct dir_probe *probe, bool must_write, struct dir_probe_log needed)
     disk_call_begin();
     (void)snprintf(result.missing, sizeof(result.missing), "%s",
                    find_missing(probe));
+    result.lacks_only_mark = lacks_only_mark(probe);
     result.absent = find_absent(probe, needed);
     disk_call_end();
     if (must_write || probe->failed_writes > 0) {
@@ -327,6 +347,7 @@ struct dir_probe_result dir_probe_result(struct dir_probe *probe)
 
     pthread_mutex_lock(&probe->mutex);
     result = probe->result;
+    probe->result.lacks_only_mark = false;
     pthread_mutex_unlock(&probe->mutex);
     return result;
 }

@@ -25,6 +25,8 @@ struct dir_probe_result {
     int write_error; /* EROFS, EIO or 0 */
     /* From the last round alone, so the member may have removed them. */
     struct dir_probe_log absent;
+    /* The file `log` needs to be rewritten. Each round reports that once. */
+    bool lacks_only_mark;
 };
 
 struct dir_probe;

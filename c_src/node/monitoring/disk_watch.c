@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Reports a disk that has failed although no store has seen an error: it hangs,
  * it broke while the member was idle, or the data directory is gone. It also
- * starts the repair after a snapshot or a segment of the log was deleted.
+ * starts the repair after a snapshot or another file of the log was deleted.
  *
  * None of these changes readiness, leadership or membership. Shared storage can
  * stall on all members at once, and the process of a member whose directory was
@@ -9,6 +9,7 @@
 #include "base/err.h"
 #include "node/monitoring/internal.h"
 #include "store/snapshot/snapshot_file.h"
+#include "store/wal/wal_mark.h"
 #include "store/wal/wal_segment.h"
 
 #include <string.h>
@@ -75,6 +76,11 @@ static void take_result(struct node *node)
     if (found.write_error != 0 && watch->found.write_error == 0) {
         log_line(LOG_ERROR, "disk_failing", "dir=%s why=\"%s\"",
                  node->settings->data_dir, strerror(found.write_error));
+    }
+    if (found.lacks_only_mark) {
+        log_line(LOG_WARN, "log_file_missing", "dir=%s file=" WAL_MARK_NAME,
+                 node->settings->data_dir);
+        consensus_replace_mark(node);
     }
     watch->found = found;
     node->is_dir_missing = found.missing[0] != '\0';

@@ -36,6 +36,7 @@ struct wal {
     uint64_t sequence_next; /* of the next record */
     int status;             /* of the first failed write */
     uint64_t released;      /* a snapshot covers up to here */
+    bool must_mark;         /* see wal_rewrite_mark() */
     bool is_closing;
 
     struct buf writing; /* the thread's own, like the next one */
@@ -75,6 +76,7 @@ struct work {
     uint64_t seq;
     int status;
     uint64_t released;
+    bool must_mark;
 };
 
 /* Waits for records to write or (`is_cut`) files to remove; false: the log is
@@ -86,7 +88,7 @@ static bool take_work(struct wal *wal, struct work *work, bool is_cut)
 
     pthread_mutex_lock(&wal->mutex);
     while (wal->queue.size == 0 && !wal->is_closing && is_cut &&
-           wal->released == work->released) {
+           wal->released == work->released && !wal->must_mark) {
         give_back_memory(&wal->queue);
         give_back_memory(&empty);
         pthread_cond_wait(&wal->wake, &wal->mutex);
@@ -97,6 +99,8 @@ static bool take_work(struct wal *wal, struct work *work, bool is_cut)
     work->seq = wal->queue_seq;
     work->status = wal->status;
     work->released = wal->released;
+    work->must_mark = wal->must_mark;
+    wal->must_mark = false;
     is_closing = wal->is_closing;
     pthread_mutex_unlock(&wal->mutex);
     return wal->writing.size > 0 || !is_closing;
@@ -130,6 +134,9 @@ static void *writer_main(void *arg)
     while (take_work(wal, &work, is_cut)) {
         if (wal->writing.size > 0) {
             write_queue(wal, &work);
+        }
+        if (work.must_mark && work.status == 0) {
+            wal_writer_mark(&wal->writer);
         }
         /* One file at a time, since waiting writes go first. */
         is_cut =
@@ -251,6 +258,14 @@ void wal_release(struct wal *wal, uint64_t index)
         wal->released = index;
         (void)pthread_cond_signal(&wal->wake); /* cannot fail */
     }
+    pthread_mutex_unlock(&wal->mutex);
+}
+
+void wal_rewrite_mark(struct wal *wal)
+{
+    pthread_mutex_lock(&wal->mutex);
+    wal->must_mark = true;
+    (void)pthread_cond_signal(&wal->wake); /* cannot fail */
     pthread_mutex_unlock(&wal->mutex);
 }
 

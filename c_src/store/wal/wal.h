@@ -78,6 +78,10 @@ int wal_submit(struct wal *wal, const struct raft_persist *persist) MUST_USE;
  * index more entries are kept, for peers that lag behind. */
 void wal_release(struct wal *wal, uint64_t index);
 
+/* Writes the file of wal_mark.h again, in the background. The caller has seen
+ * that the newest file is in place, and asks again if the write fails. */
+void wal_rewrite_mark(struct wal *wal);
+
 /* Returns the number of the oldest file. It rises before the log removes that
  * file, so a file that is missing from this number on was deleted by others. */
 uint64_t wal_oldest_segment(const struct wal *wal);

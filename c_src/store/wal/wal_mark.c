@@ -36,6 +36,10 @@ static int write_mark(int fd, const char *text)
     if (written != MARK_SIZE) {
         return wal_segment_status(written < 0 ? errno : EIO);
     }
+    /* Somebody may have written a longer text to it. */
+    if (lseek(fd, 0, SEEK_END) > MARK_SIZE && ftruncate(fd, MARK_SIZE) != 0) {
+        return ERR_IO;
+    }
     return disk_fsync(fd) == 0 ? 0 : ERR_IO;
 }
 

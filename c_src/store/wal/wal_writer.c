@@ -201,6 +201,13 @@ static bool wait_for_room(struct wal_writer *writer)
     return writer->wait(writer->wait_arg);
 }
 
+void wal_writer_mark(const struct wal_writer *writer)
+{
+    int rv = wal_mark_put(writer->dir_fd, writer->segment.number);
+
+    (void)rv; /* the log itself is intact, and the request is repeated */
+}
+
 bool wal_writer_cut(struct wal_writer *writer, uint64_t released)
 {
     int rv;

@@ -54,6 +54,9 @@ int wal_writer_start(struct wal_writer *writer,
  * ERR_NOMEM; ERR_NO_SPACE if `wait` returned false. */
 int wal_writer_run(struct wal_writer *writer, struct buf *records) MUST_USE;
 
+/* Names the current file in the mark. */
+void wal_writer_mark(const struct wal_writer *writer);
+
 /* Removes one file if all of its entries are covered up to `released`. Returns
  * whether it did. */
 bool wal_writer_cut(struct wal_writer *writer, uint64_t released);
