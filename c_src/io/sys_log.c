@@ -4,6 +4,7 @@
  * fill a disk. */
 #include "base/ensure.h"
 #include "io/log_levels.h"
+#include "io/log_output.h"
 #include "io/log_recent.h"
 #include "settings/settings.h"
 #include "settings/text.h"
@@ -468,7 +469,6 @@ void log_write(const char *file, enum log_level level, const char *event,
     bool is_written;
     bool is_due;
     size_t size;
-    ssize_t sent;
 
     ensure(level >= LOG_ERROR && level <= LOG_DEBUG);
     is_written = log_levels_want(level, file);
@@ -504,7 +504,5 @@ void log_write(const char *file, enum log_level level, const char *event,
     if (to_supervisor && tell_supervisor(event, line, size + 1)) {
         return;
     }
-    /* Where a log line cannot be written there is nobody to tell. */
-    sent = write(STDERR_FILENO, line, size + 1);
-    (void)sent;
+    log_output_put(line, size + 1);
 }
