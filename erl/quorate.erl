@@ -264,7 +264,9 @@ version() -> read(quorate, version, []).
 %% snapshot => #{index, bytes, time, taken, failed, installed}, member_versions => #{Node => Version
 %% or undefined}}'. While voters keep failing to write, `failing_voters' lists them, and
 %% `failure_tolerance' doesn't count them. If disks of voters hang, fail or have lost their data
-%% directory, `failed_disks' is their number.
+%% directory, `failed_disks' is their number. `stop_risk' is a text that says why keys might not
+%% answer after the stop of a node, such as a cordon. A new cluster has `awaits_takeover => true'
+%% until it has taken over the states in PostgreSQL.
 -spec status() -> map() | {error, reason()}.
 status() -> read(quorate, status, []).
 

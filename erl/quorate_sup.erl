@@ -18,7 +18,7 @@
 -define(ADOPT_AFTER_MIN_MS, 5000).
 -define(CLUSTER_ONLY, [quorate_credentials, quorate_server_greeter, quorate_stuck_work,
                        quorate_neighbours, quorate_load, quorate_heaviest, quorate_round_trips,
-                       quorate_server_mark_repair]).
+                       quorate_server_mark_repair, quorate_late_work, quorate_after_start_watch]).
 
 %% @doc Starts the parts that the settings ask for. When it returns, they run and have a
 %% lease. An error is one line that says what to do.
@@ -134,7 +134,9 @@ init(#{own := Own, others := Others, capacity := Capacity, journal := Journal,
     Agent = #{own => own_name(Own), others => Others, zone => maps:get(zone, Config, <<>>),
               capacity => maps:merge(quorate_os:capacity(), Capacity), max_load => MaxLoad},
     {ok, {#{strategy => one_for_one, intensity => 5, period => 10},
-          [#{id => quorate_remote_server, start => {quorate_remote_server, start_link, []}}]
+          [#{id => quorate_log_queue, start => {quorate_log_queue, start_link, []},
+             shutdown => 1000},
+           #{id => quorate_remote_server, start => {quorate_remote_server, start_link, []}}]
           ++ member_children(Own) ++ lookup_children(Lookups)
           ++ [#{id => quorate_connection, start => {quorate_connection, start_link, []}},
               #{id => quorate_telemetry_handlers,
@@ -170,6 +172,9 @@ init(#{own := Own, others := Others, capacity := Capacity, journal := Journal,
               #{id => quorate_server_kept, start => {quorate_server_kept, start_link, []}},
               #{id => quorate_clock_watch, start => {quorate_clock_watch, start_link, []}},
               #{id => quorate_hang_watch, start => {quorate_hang_watch, start_link, []}},
+              #{id => quorate_late_work, start => {quorate_late_work, start_link, []}},
+              #{id => quorate_after_start_watch,
+                start => {quorate_after_start_watch, start_link, []}},
               #{id => quorate_stuck_work, start => {quorate_stuck_work, start_link, []}},
               #{id => quorate_server_mark_repair,
                 start => {quorate_server_mark_repair, start_link, []}},

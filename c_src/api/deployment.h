@@ -8,6 +8,8 @@
 
 /* The reason in the status of a deployment that has no evidence. */
 #define RELEASE_UNTESTED "untested: no write on the new release"
+/* That of a rollback which keeps states that the old release can't start. */
+#define RELEASE_STRANDS  "strands_trees: the old release has a lower vsn"
 
 /* Reads the options into `request->deployment`. Errors as in
  * arguments.h. */

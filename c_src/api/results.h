@@ -76,7 +76,9 @@ struct results_status {
     const char *consistency; /* linearizable, local */
     const struct bytes *failing_voters; /* whose stores keep failing */
     size_t failing_count;
-    size_t failed_disks;                 /* of those voters */
+    size_t failed_disks;    /* of those voters */
+    struct bytes stop_risk; /* why no node should stop; empty: no reason */
+    bool awaits_takeover;
     const struct metric *const *metrics; /* metrics/metrics.h */
     const void *source;                  /* that they are read from */
 };

@@ -132,6 +132,12 @@ void results_put_status(struct buf *buf, const struct results_status *status)
     if (status->failed_disks > 0) {
         pair_u64(&map, "failed_disks", status->failed_disks);
     }
+    if (status->stop_risk.size > 0) {
+        pair_binary(&map, "stop_risk", status->stop_risk);
+    }
+    if (status->awaits_takeover) {
+        pair_bool(&map, "awaits_takeover", true);
+    }
     put_map(&map, status, "links");
     put_map(&map, status, "snapshot");
     pair_key(&map, "member_versions"); /* its value follows */

@@ -98,10 +98,12 @@
     OPTION(FOR, for, 0, WAIT, "ready|quorum|replicas|tolerance|starts",         \
         NULL, 0, "what to wait for (default ready)",                           \
         "`wait`: `quorum`: a majority is reachable; `ready` (default): also, " \
-        "the member has applied all committed entries; `replicas`: also, all " \
-        "states are fully replicated; `tolerance`: also, the voters would "    \
-        "keep their majority if one more stopped, which takes at least "       \
-        "three; `starts`: it is ready, and saved states start under the code " \
+        "the member has applied all committed entries, and no takeover is "    \
+        "pending; `replicas`: it has applied them, and all states are fully "  \
+        "replicated; `tolerance`: also, one more node can stop, which takes "  \
+        "three voters, a working database, valid certificates of the nodes, "  \
+        "and no cordon on a worker that would be needed; `starts`: it has "    \
+        "applied them, and saved states start under the code "                 \
         "of its node ([deploying](../start/deploying.md#deploying-new-code))") \
     OPTION(WORKER, worker, 0, TEXT, "NODE", NULL, 0,                           \
            "the node that was just deployed",                                  \

@@ -8,8 +8,11 @@
 #include "node/membership/membership.h"
 #include "node/monitoring/monitoring.h"
 #include "node/partitions/partitions.h"
+#include "node/postgres/postgres.h"
 #include "node/sandboxes/sandboxes.h"
 #include "node/workers/workers.h"
+
+enum { RISK_SIZE_MAX = 2048 };
 
 static size_t find_failing_voters(const struct node *node,
                                   struct bytes ret_names[MEMBERSHIP_VOTERS_MAX])
@@ -46,7 +49,7 @@ static void put_status(struct node *node, const struct api_request *api,
     const struct member *leader =
         members_by_id(&node->members, consensus_leader(node));
     struct bytes failing[MEMBERSHIP_VOTERS_MAX];
-    const struct results_status status = {
+    struct results_status status = {
         .name = node->self->name,
         .version = version_release,
         .commit = version_commit,
@@ -59,11 +62,17 @@ static void put_status(struct node *node, const struct api_request *api,
         .failing_voters = failing,
         .failing_count = find_failing_voters(node, failing),
         .failed_disks = count_failed_disks(node),
+        .awaits_takeover = postgres_awaits_takeover(node),
         .metrics = monitoring_rows(node),
         .source = node,
     };
+    struct buf risk;
 
+    buf_init(&risk, RISK_SIZE_MAX);
+    monitoring_explain_stop_risk(node, &risk);
+    status.stop_risk = buf_bytes(&risk);
     results_put_status(result, &status);
+    buf_close(&risk);
     versions_put_members(node, result);
 }
 

@@ -4,8 +4,11 @@
  * don't know.
  *
  *   in    worker WORD    enum own_worker, every second
+ *         node NAME      its name, at the start
  *         peers WORD     enum peer_search, before `worker`; then ` waits` until
  *                        the node has joined or bootstrapped a cluster
+ *         beside WORD    `lost`: a connected node belongs to another cluster,
+ *                        which has lost its majority; otherwise `none`
  *         stopping MS    the node has begun to stop, and has this much time
  *         stop           it needs the member no longer; as the end of the input
  *         cookies A\tB   its cookie, and the alternate cookie or nothing
@@ -63,6 +66,8 @@ static void take_line(struct node *node, const char *line)
     static const char stopping[] = "stopping ";
     static const char cookies[] = "cookies ";
     static const char peers[] = "peers ";
+    static const char beside[] = "beside ";
+    static const char name[] = "node ";
     static const char *const workers[] = {
         [OWN_WORKER_STARTING] = "worker starting",
         [OWN_WORKER_DETACHED] = "worker detached",
@@ -75,6 +80,11 @@ static void take_line(struct node *node, const char *line)
         take_cookies(node, line + sizeof(cookies) - 1);
     } else if (strncmp(line, peers, sizeof(peers) - 1) == 0) {
         take_peers(node, line + sizeof(peers) - 1);
+    } else if (strncmp(line, name, sizeof(name) - 1) == 0) {
+        (void)snprintf(node->own_node, sizeof(node->own_node), "%s",
+                       line + sizeof(name) - 1);
+    } else if (strncmp(line, beside, sizeof(beside) - 1) == 0) {
+        node->is_beside_lost = strcmp(line + sizeof(beside) - 1, "lost") == 0;
     } else if (strcmp(line, "no epmd") == 0) {
         node->lifecycle->supervisor.has_no_epmd = true;
     } else if (strcmp(line, "stop") == 0) {

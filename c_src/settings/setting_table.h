@@ -89,6 +89,11 @@
           "health checks that send no alerts",                                 \
           "[health checks](health-checks.md) that send no alerts, separated "  \
           "by commas")                                                         \
+    VALUE(NUMBER, health_window_ms, START, "60000", 3000, 600000,              \
+          "how patient health checks are",                                     \
+          "the time over which health checks measure failing calls and "       \
+          "starts. Their delays of 30 s or more, and the two minutes after "   \
+          "which work is late, change in proportion")                          \
     VALUE(NUMBER, alert_critical_after_ms, START, "30000", 0, 604800000,       \
           "the delay of critical alerts",                                      \
           "how long a critical finding must last before its alert is sent")    \

@@ -178,7 +178,8 @@ warn(_, _, #admission{warned_at = At, read_at = Now} = Admission)
     Admission;
 warn(What, Counts, #admission{read_at = Now} = Admission) ->
     {Format, Values} = explain(What, Counts, Admission),
-    logger:warning("quorate: this node refuses to start sandboxes: " ++ Format, Values),
+    quorate_log_queue:log(warning,
+        "quorate: this node refuses to start sandboxes: " ++ Format, Values),
     Admission#admission{warned_at = Now}.
 
 explain(memory, _, #admission{memory = Memory, max_load = #{memory := Max}}) ->

@@ -13,7 +13,7 @@
 %% Two pure modules decide: quorate_lease (may this node act, which member does it talk to)
 %% and quorate_sandbox_table (what runs, what does an order mean). The agent has the clock,
 %% the processes and the messages. It ends the sandboxes when the lease expires, so it must
-%% never block: other processes do whatever is slow or may be.
+%% never block: other processes do whatever is slow or may be, including its logging.
 %%
 %% This module passes each message to one of the parts, which only call those below them:
 %%
@@ -52,7 +52,8 @@
 -define(PARTS, [quorate_agent_leaving, quorate_agent_surveys, quorate_agent_starts,
                 quorate_agent_stops, quorate_agent_lease, quorate_agent_ends,
                 quorate_agent_reports, quorate_agent_config, quorate_config_table,
-                quorate_config_items, quorate_config_server, quorate_config_watchers]).
+                quorate_config_items, quorate_config_server, quorate_config_watchers,
+                quorate_late_work]).
 
 -type arguments() :: #{own := node() | undefined, others := [node()], capacity := map(),
                        max_load := quorate_admission:max_load(), zone => binary()}.
@@ -305,6 +306,7 @@ from_member(Kind, Body, State)
        Kind =:= refused; Kind =:= probe ->
     _ = Kind =:= attached andalso quorate_credentials:attached(),
     _ = Kind =:= attached andalso quorate_stuck_work:attached(),
+    _ = Kind =:= attached andalso quorate_late_work:attached(Body),
     _ = (Kind =:= attached orelse Kind =:= renewed) andalso quorate_node_table:put_support(Body),
     State1 = quorate_agent_lease:step({Kind, Body}, State),
     quorate_agent_starts:release_held(quorate_agent_surveys:renewed(Body, State1));
@@ -312,7 +314,7 @@ from_member(Kind, _, State) ->
     unknown(?VERSION, Kind, State).
 
 unknown(Version, Kind, State) ->
-    logger:debug("quorate: ignored an unknown message: ~0tp ~0tp", [Version, Kind]),
+    quorate_log_queue:log(debug, "quorate: ignored an unknown message: ~0tp ~0tp", [Version, Kind]),
     State.
 
 from_node({timeout, Timer, tick}, #state{timer = Timer} = State) ->

@@ -100,8 +100,8 @@ end_leased(Why, #state{table = Table, fence = Fence} = State) ->
                 {none, []} -> info;
                 _ -> warning
             end,
-    logger:log(Level, "quorate: lease over (~0tp), ~b sandboxes killed, ~b keep running",
-               [Why, length(Entries), quorate_sandbox_table:size(Table1)]),
+    quorate_log_queue:log(Level, "quorate: lease over (~0tp), ~b sandboxes killed, ~b keep running",
+                          [Why, length(Entries), quorate_sandbox_table:size(Table1)]),
     State1#state{table = Table1}.
 
 %% @doc Ends the sandboxes that a previous agent left in the table.
@@ -126,8 +126,9 @@ log_unsaved(Why, Entries) ->
         [] ->
             ok;
         Ids ->
-            logger:error("quorate: ~b sandboxes stopped without a final checkpoint, and lose their "
-                         "changes since the last checkpoint: ~ts", [length(Ids), Why]),
+            quorate_log_queue:log(error,
+                "quorate: ~b sandboxes stopped without a final checkpoint, and lose their "
+                "changes since the last checkpoint: ~ts", [length(Ids), Why]),
             log_ids(Ids, length(Ids))
     end.
 
@@ -144,7 +145,7 @@ log_ids(_, 0) ->
     ok;
 log_ids(Ids, Count) ->
     {Line, Rest} = lists:split(min(Count, ?IDS_A_LINE), Ids),
-    logger:error("quorate: sandboxes without a final checkpoint: ~0tp", [Line]),
+    quorate_log_queue:log(error, "quorate: sandboxes without a final checkpoint: ~0tp", [Line]),
     log_ids(Rest, Count - length(Line)).
 
 ended_entry(Entry, {shutdown, {left, End}}, State) ->
@@ -178,9 +179,10 @@ log_end({handed_over, Reason} = End, #{id := Id, epoch := Epoch}) ->
     case quorate_node_table:is_unsaved(Id) of
         true ->
             _ = Reason =:= killed orelse % log_unsaved/2 has named it
-                logger:error("quorate: sandbox ~ts, epoch ~b, stopped without a final checkpoint "
-                             "(~0tp); its changes since the last checkpoint are lost",
-                             [quorate_log:text(Id), Epoch, Reason]),
+                quorate_log_queue:log(error,
+                    "quorate: sandbox ~ts, epoch ~b, stopped without a final checkpoint "
+                    "(~0tp); its changes since the last checkpoint are lost",
+                    [quorate_log:text(Id), Epoch, Reason]),
             %% The members make the finding `final_checkpoints_missing' of it.
             {handed_over, {not_saved, os:system_time(second)}};
         false ->
@@ -215,8 +217,9 @@ ending(End, _, _) -> End.
 %% ended.
 await_end(#{id := Id, epoch := Epoch, sandbox := Sandbox} = Entry, Cause, End, State) ->
     ok = quorate_fence:bind(State#state.fence, maps:get(leader, Entry)),
-    logger:warning("quorate: sandbox ~ts, epoch ~b: killed, waiting for its last processes to "
-                   "exit; look for native code that doesn't return", [quorate_log:text(Id), Epoch]),
+    quorate_log_queue:log(warning,
+        "quorate: sandbox ~ts, epoch ~b: killed, waiting for its last processes to "
+        "exit; look for native code that doesn't return", [quorate_log:text(Id), Epoch]),
     _ = quorate_cleanup:await_end(target(Entry), {processes_ended, Sandbox, Cause, End}),
     State#state{table = quorate_sandbox_table:lingering(Entry, State#state.table)}.
 

@@ -173,7 +173,8 @@ effect({attached, Member, Members}, #state{waiting = Waiting} = State) ->
     lists:foreach(fun(From) -> gen_server:reply(From, ok) end, Waiting),
     ok = record_lease(Member, State#state.lease),
     ok = quorate_name_cache:attached(quorate_lease:id(State#state.lease)),
-    Member =:= local orelse logger:info("quorate: attached to ~ts", [Member], progress(Waiting)),
+    Member =:= local
+        orelse quorate_log_queue:log(info, "quorate: attached to ~ts", [Member], progress(Waiting)),
     Reported = quorate_agent_reports:flush_all(State#state{waiting = []}),
     quorate_agent_reports:offer(quorate_agent_reports:tell_serves(Reported));
 effect({members, Member, Members}, State) ->
@@ -181,16 +182,18 @@ effect({members, Member, Members}, State) ->
     State;
 effect({moving, From, down}, State) ->
     %% A member that stops gracefully is `down' too; the other members warn if it has failed.
-    logger:notice("quorate: member ~ts is down; trying another member", [From]),
+    quorate_log_queue:log(notice, "quorate: member ~ts is down; trying another member", [From]),
     State;
 effect({moving, From, silent}, #state{lease = Lease} = State) ->
     case quorate_lease:is_limited(Lease) of
         true ->
-            logger:warning("quorate: member ~ts has not renewed this node's lease, which needs the "
-                           "leader's heartbeat in PostgreSQL; trying another member. `quorate "
-                           "health` shows whether the database or a node is the cause", [From]);
+            quorate_log_queue:log(warning,
+                "quorate: member ~ts has not renewed this node's lease, which needs the "
+                "leader's heartbeat in PostgreSQL; trying another member. `quorate "
+                "health` shows whether the database or a node is the cause", [From]);
         false ->
-            logger:warning("quorate: member ~ts is silent; trying another member", [From])
+            quorate_log_queue:log(warning,
+                "quorate: member ~ts is silent; trying another member", [From])
     end,
     State;
 effect({refused, {name_in_use, Holder, Refused} = Reason}, State)
@@ -201,14 +204,15 @@ effect({refused, other_cluster}, State) ->
 effect({refused, busy}, State) ->
     State; % several times a second, for as long as the member waits
 effect({refused, Reason}, State) ->
-    logger:debug("quorate: attach refused: ~0tp", [Reason]),
+    quorate_log_queue:log(debug, "quorate: attach refused: ~0tp", [Reason]),
     State.
 
 health() ->
     lists:foldl(fun maps:merge/2, #{},
                 [quorate_checkpoint_health:summary(), quorate_server_findings:summary(),
                  quorate_unreachable:summary(), quorate_config_table:report(),
-                 quorate_throttle:summary(), quorate_pacer:summary()]).
+                 quorate_throttle:summary(), quorate_pacer:summary(), quorate_log_queue:summary(),
+                 quorate_credentials:summary()]).
 
 take_load(#state{admission = Admission} = State) ->
     case quorate_node_table:take_load() of
@@ -228,19 +232,22 @@ refused(Reason, Now, #state{refusal = {Reason, At}} = State) when Now - At < ?CO
 refused(other_cluster, Now, #state{lease = Lease} = State) ->
     case quorate_lease:is_limited(Lease) of
         true ->
-            logger:notice("quorate: a member has left the cluster ~16.16.0b; this node waits for "
-                          "that cluster or its successor", [quorate_lease:cluster(Lease)]);
+            quorate_log_queue:log(notice,
+                "quorate: a member has left the cluster ~16.16.0b; this node waits for "
+                "that cluster or its successor", [quorate_lease:cluster(Lease)]);
         false ->
-            logger:warning("quorate: a member that this node knows now belongs to another cluster, "
-                           "so the node asks the other members of its cluster ~16.16.0b. If that "
-                           "cluster is gone permanently, restart this node",
-                           [quorate_lease:cluster(Lease)])
+            quorate_log_queue:log(warning,
+                "quorate: a member that this node knows now belongs to another cluster, "
+                "so the node asks the other members of its cluster ~16.16.0b. If that "
+                "cluster is gone permanently, restart this node",
+                [quorate_lease:cluster(Lease)])
     end,
     State#state{refusal = {other_cluster, Now}};
 refused({name_in_use, Holder, Refused} = Reason, Now, State) ->
-    logger:warning("quorate: another running node is named ~ts as well, and has the lease: it is "
-                   "on host ~0tp, this node on ~0tp; rename one of them, since this node gets no "
-                   "sandboxes until the other node stops", [node(), text(Holder), text(Refused)]),
+    quorate_log_queue:log(warning,
+        "quorate: another running node is named ~ts as well, and has the lease: it is "
+        "on host ~0tp, this node on ~0tp; rename one of them, since this node gets no "
+        "sandboxes until the other node stops", [node(), text(Holder), text(Refused)]),
     State#state{refusal = {Reason, Now}}.
 
 text(Binary) ->

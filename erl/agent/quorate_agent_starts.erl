@@ -35,8 +35,9 @@ provisional(Order, #state{serves = Serves, lease = Lease, table = Table} = State
 has_booted(#state{serves = own, held = Held} = State) ->
     ok = quorate_node_table:put_booting(false),
     _ = map_size(Held) > 0 andalso
-        logger:debug("quorate: the system has started, starting ~b sandboxes that were waiting",
-                     [map_size(Held)]),
+        quorate_log_queue:log(debug,
+            "quorate: the system has started, starting ~b sandboxes that were waiting",
+            [map_size(Held)]),
     release_held(quorate_agent_reports:serve(all, State));
 has_booted(State) ->
     ok = quorate_node_table:put_booting(false),
@@ -226,8 +227,8 @@ take_over(Epoch, #{id := Id, epoch := Before, mode := Mode} = Entry, State) ->
     ok = quorate_sandbox:take_over(Sandbox, Epoch),
     {Report, Table} = quorate_sandbox_table:take_over(Entry, Epoch, State#state.table),
     ok = quorate_journal:record(running, #{id => Id, epoch => Epoch}),
-    logger:notice("quorate: sandbox ~ts keeps running under epoch ~b (previously "
-                  "~b)", [quorate_log:text(Id), Epoch, Before]),
+    quorate_log_queue:log(notice, "quorate: sandbox ~ts keeps running under epoch ~b (previously "
+                          "~b)", [quorate_log:text(Id), Epoch, Before]),
     quorate_agent_reports:report(Report, State#state{table = Table}).
 
 %% Reports a provisional start to the members that asked for it, and offers the sandbox if

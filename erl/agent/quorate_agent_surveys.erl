@@ -31,7 +31,7 @@ asked({_, Survey, _, Question} = Envelope, #state{table = Table, leave_until = L
             {Kind, _, _, _} when Kind =:= config_validate; Kind =:= config_applied ->
                 spawn(fun() -> Answer(quorate_config_server:answer(Question)) end);
             {deployment, App, Number, Round} ->
-                spawn(fun() -> Answer(quorate_deployment_table:report(App, Number, Round)) end);
+                spawn(fun() -> Answer(deployment(App, Number, Round)) end);
             code ->
                 spawn(fun() -> Answer(quorate_code_identity:get()) end);
             starts ->
@@ -92,6 +92,10 @@ handle({confirm, Id, Epoch}, State) ->
     quorate_agent_reports:confirm(Id, Epoch, State).
 
 %% Internals
+
+deployment(App, Number, Round) ->
+    maps:merge(quorate_raised_versions:report(App, Number),
+               quorate_deployment_table:report(App, Number, Round)).
 
 %% Members before 0.11.0 stop reading at the first element that is no id.
 tasks() ->

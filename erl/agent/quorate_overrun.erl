@@ -55,7 +55,8 @@ wait(Scheduler, Ms, Then) ->
     end.
 
 overrun(report, Budget, 1) ->
-    logger:error("~ts", [text(Budget, "they may be running beside their new owners")]);
+    quorate_log_queue:log(error, "~ts",
+                          [text(Budget, "they may be running beside their new owners")]);
 overrun(report, _, _) ->
     ok;
 overrun(kill, Budget, _) ->

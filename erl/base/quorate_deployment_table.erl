@@ -10,6 +10,7 @@
 
 -export([new/0, put_view/1, is_needed/1]).
 -export([grant/3, join/2, regrant/2, forget/1, granted/1, origin/1, is_reverted/2, open_for/1]).
+-export([deployed/1]).
 -export([count/2, count_restart/1, count_write/1, timed_out/2, count_timeout/1, report/3]).
 
 -export_type([view/0, order/0, grant/0, pin/0]).
@@ -99,6 +100,12 @@ forget(Id) ->
 -spec granted(quorate:id()) -> grant() | none.
 granted(Id) -> lookup({grant, Id}, none).
 
+%% @doc Returns the sandboxes of an application that run here under a deployment.
+-spec deployed(App :: binary()) -> [quorate:id()].
+deployed(App) ->
+    ets:select(?GRANTS, [{{{grant, '$1'}, #{app => App, deployment => '$2'}}, [{'>', '$2', 0}],
+                          ['$1']}]).
+
 %% @doc Describes the code that writes the state of a sandbox here.
 -spec origin(quorate:id()) -> #{schema => non_neg_integer(), deployment => pos_integer()}.
 origin(Id) ->
@@ -144,10 +151,8 @@ count(Id, no_code) ->
 count(Id, Kind) ->
     case granted(Id) of
         #{app := App} ->
-            _ = [ets:insert_new(?COUNTS, {{Number, Round, Kind, Id}, 0})
-                     andalso add({Number, Round, Kind})
-                 || {Of, Number} <- maps:get(open, view()), Of =:= App,
-                    Round <- [current_round(Number)]],
+            _ = [count_in({Number, current_round(Number)}, Kind, Id)
+                 || {Of, Number} <- maps:get(open, view()), Of =:= App],
             ok;
         none ->
             ok
@@ -199,7 +204,8 @@ report(App, Number, Round) ->
                 ok -> [];
                 {error, Why} -> [{failed_check, Why}]
             end,
-    Kinds = [failed_starts, crashes, failed_calls, failed_checkpoints, exits, child_restarts],
+    Kinds = [failed_starts, crashes, failed_calls, failed_checkpoints, exits, child_restarts,
+             crash_loops],
     {RestartsBefore, MsBefore} = totals_before(App, Number, Round),
     {Restarts, Ms} = totals(App, 0, 0),
     maps:from_list([{writes, counted({Number, writes})},
@@ -208,6 +214,14 @@ report(App, Number, Round) ->
                    ++ [{Kind, counted({Number, Round, Kind})} || Kind <- Kinds]).
 
 %% Internals
+
+%% A sandbox that crashes a second time is in a crash loop.
+count_in({Number, Round} = Stage, Kind, Id) ->
+    case ets:insert_new(?COUNTS, {{Number, Round, Kind, Id}, 0}) of
+        true -> add({Number, Round, Kind});
+        false when Kind =:= crashes; Kind =:= failed_starts -> count_in(Stage, crash_loops, Id);
+        false -> ok
+    end.
 
 view() -> lookup(view, ?NO_VIEW).
 

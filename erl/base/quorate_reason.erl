@@ -54,8 +54,8 @@ newer_state(Saved, Own) ->
 %% @doc Writes the reason to the log of this node.
 -spec report(quorate:id(), quorate:epoch(), term()) -> ok.
 report(Id, Epoch, Reason) ->
-    logger:warning("quorate: sandbox ~ts, epoch ~b, failed here: ~ts",
-                   [quorate_log:text(Id), Epoch, text(Reason)]).
+    quorate_log_queue:log(warning, "quorate: sandbox ~ts, epoch ~b, failed here: ~ts",
+                          [quorate_log:text(Id), Epoch, text(Reason)]).
 
 %% Internals
 

@@ -4,7 +4,7 @@
 %% read once, at the start, since one virtual machine has one release.
 -module(quorate_release).
 
--export([settings/1, load/1, offer/0, schema/1, server_vsn/2, lacks/2, check/2]).
+-export([settings/1, load/1, offer/0, schema/1, server_vsn/2, lacks/2, modules_of/1, check/2]).
 
 -export_type([settings/0]).
 
@@ -61,6 +61,9 @@ lacks(App, Module) ->
         #{modules := Modules} -> not is_map_key(Module, Modules);
         #{} -> false
     end.
+
+-spec modules_of(App :: binary()) -> [module()].
+modules_of(App) -> maps:keys(maps:get(modules, options(App), #{})).
 
 %% @doc Runs the user's check, which may crash, hang or fill the memory.
 -spec check(binary(), Deployment :: pos_integer()) -> ok | {error, binary()}.

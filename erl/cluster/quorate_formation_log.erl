@@ -5,7 +5,7 @@
 %% knows the other members; only the node knows the connected nodes that have not joined. Pure.
 -module(quorate_formation_log).
 
--export([new/0, next/4, is_waiting/1]).
+-export([new/0, next/4, is_waiting/1, is_beside_lost/2]).
 
 -export_type([told/0, neighbours/0]).
 
@@ -42,6 +42,13 @@ next(Mine, Neighbours, Now, Told) ->
 is_waiting(#{founders := #{}}) -> true;
 is_waiting(#{stray := IsStray}) -> IsStray;
 is_waiting(undefined) -> false.
+
+%% @doc Returns whether a connected node belongs to another cluster that has lost its majority. This
+%% node's cluster then looks healthy, but lacks the states of that one.
+-spec is_beside_lost(quorate_merge:look(), neighbours()) -> boolean().
+is_beside_lost(#{cluster := Ours}, Neighbours) ->
+    [] =/= [Member || {Member, #{cluster := Cluster, quorum := false} = Theirs} <- Neighbours,
+                      Cluster =/= none, Cluster =/= Ours, not is_waiting(Theirs)].
 
 %% Internals
 

@@ -173,10 +173,11 @@ await_status(#state{port = Port} = State) ->
     end.
 
 stopped(?STILL_NEEDED, State) ->
-    logger:error("~ts", [text(State, "had to exit while the cluster still needed its vote or its "
-                                     "states; start this node again with the same name and data "
-                                     "directory until `quorate wait --for replicas` passes, and "
-                                     "raise stop_timeout and the grace period")]),
+    quorate_log_queue:log(error,
+        "~ts", [text(State, "had to exit while the cluster still needed its vote or its "
+                            "states; start this node again with the same name and data "
+                            "directory until `quorate wait --for replicas` passes, and "
+                            "raise stop_timeout and the grace period")]),
     quorate_leaving:fail(?STILL_NEEDED);
 stopped(_, _) ->
     ok.
@@ -234,7 +235,7 @@ tell_worker(#state{ready_at = undefined}) ->
     starting;
 tell_worker(State) ->
     Worker = worker(State),
-    ok = tell([peers_line(), "worker ", atom_to_list(Worker)], State),
+    ok = tell([peers_line(), beside_line(), "worker ", atom_to_list(Worker)], State),
     Worker.
 
 peers_line() ->
@@ -242,6 +243,12 @@ peers_line() ->
     case quorate_node_table:cluster() of
         undecided -> ["peers ", Search, " waits\n"];
         _ -> ["peers ", Search, "\n"]
+    end.
+
+beside_line() ->
+    case quorate_neighbours:is_beside_lost() of
+        true -> "beside lost\n";
+        false -> "beside none\n"
     end.
 
 worker(#state{member = #{name := Name}}) ->
@@ -286,7 +293,7 @@ open(#state{member = #{daemon_path := Program, data_dir := DataDir} = Member} = 
     Cookies = quorate_cookies:get(),
     try
         true = port_command(Port, [first_cookie_lines(Cookies), epmd_line(), peers_line(),
-                                   "worker starting\n"])
+                                   "node ", atom_to_binary(node()), "\nworker starting\n"])
     catch
         error:badarg -> true % It is gone already; its exit status follows.
     end,
@@ -320,8 +327,9 @@ await_ready(#state{port = Port} = State, Until) ->
             ok = log(Line, State),
             await_ready(State, Until);
         {Port, {data, {eol, <<"unused ", Names/binary>>}}} ->
-            logger:notice("quorate: these variables are not settings, and have no effect: ~ts",
-                          [quorate_untrusted:text(Names, ?LINE_SIZE_MAX)]),
+            quorate_log_queue:log(notice,
+                "quorate: these variables are not settings, and have no effect: ~ts",
+                [quorate_untrusted:text(Names, ?LINE_SIZE_MAX)]),
             await_ready(State, Until);
         {Port, {data, _}} ->
             await_ready(State, Until);
@@ -368,8 +376,11 @@ rejoins(Status, #state{member = #{data_dir := Dir}}) ->
 
 log_exit(Status, Pause, State) ->
     case rejoins(Status, State) of
-        true -> logger:notice("~ts", [text(State, "starts again, as a new member")]);
-        false -> logger:warning("~ts; starting it again in ~b ms", [failed(State, Status), Pause])
+        true ->
+            quorate_log_queue:log(notice, "~ts", [text(State, "starts again, as a new member")]);
+        false ->
+            quorate_log_queue:log(warning, "~ts; starting it again in ~b ms",
+                                  [failed(State, Status), Pause])
     end.
 
 %% Adds the member to the table that replaces epmd, if this node was started with it.

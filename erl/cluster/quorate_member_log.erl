@@ -21,8 +21,9 @@ log(Member, Line) ->
     case binary:split(text(Line), <<" event=">>) of
         [<<"level=", Level/binary>>, Text] ->
             [Event | _] = binary:split(Text, <<" ">>),
-            logger:log(level(Level), "quorate: member event=~ts", [as_settings(Event, Text)],
-                       with_trace(Text, #{quorate_event => Event, quorate_member => Member}));
+            quorate_log_queue:log(level(Level),
+                "quorate: member event=~ts", [as_settings(Event, Text)],
+                with_trace(Text, #{quorate_event => Event, quorate_member => Member}));
         _ ->
             ok
     end.

@@ -6,7 +6,7 @@
 -module(quorate_neighbours).
 -behaviour(gen_server).
 
--export([start_link/1, member_ready/0]).
+-export([start_link/1, member_ready/0, is_beside_lost/0]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 -export([run/1, seek/2]).
 
@@ -37,6 +37,7 @@
 %% The same while nothing runs until the target answers.
 -define(WAIT_MIN_MS, 100).
 -define(WAIT_MAX_MS, 5000).
+-define(BESIDE_LOST, {?MODULE, beside_lost}).
 
 -record(state,
         {settings :: settings(),                    % stays first: see quorate_peer_probe
@@ -62,6 +63,10 @@ start_link(Settings) ->
 -spec member_ready() -> ok.
 member_ready() ->
     gen_server:cast(?MODULE, member_ready).
+
+%% @doc See {@link quorate_formation_log:is_beside_lost/2}.
+-spec is_beside_lost() -> boolean().
+is_beside_lost() -> persistent_term:get(?BESIDE_LOST, false).
 
 -spec init(settings()) -> {ok, #state{}}.
 init(#{wait_ms := WaitMs} = Settings) ->
@@ -154,8 +159,9 @@ log_if_alone(#state{has_looked = false, wait = over, look = Look} = State) ->
         #{failover := _} ->
             ok; % the database holds any other cluster
         #{leads := true, has_grown := false, is_listed := false, awaits := 0} ->
-            logger:notice("quorate: until this node is connected to the others, they may run "
-                          "sandboxes of the same ids; the setting cluster_size prevents that");
+            quorate_log_queue:log(notice,
+                "quorate: until this node is connected to the others, they may run "
+                "sandboxes of the same ids; the setting cluster_size prevents that", []);
         _ ->
             ok
     end,
@@ -167,7 +173,8 @@ log_awaited(#state{look = Look, logged = Logged} = State) ->
     Neighbours = [{Member, Theirs} || {_, Member, Theirs} <- discovered(State)],
     {Lines, Logged1} = quorate_formation_log:next(Look, Neighbours, quorate_deadline:now_ms(),
                                                   Logged),
-    _ = [logger:log(Level, "~ts", [Text]) || {Level, Text} <- Lines],
+    _ = [quorate_log_queue:log(Level, "~ts", [Text]) || {Level, Text} <- Lines],
+    ok = persistent_term:put(?BESIDE_LOST, quorate_formation_log:is_beside_lost(Look, Neighbours)),
     State#state{logged = Logged1}.
 
 delay(#state{wait = Wait}) when Wait =/= over ->
@@ -362,8 +369,9 @@ choose(#state{settings = #{own := Own}, look = Mine} = State) ->
         [{_, Target, Theirs} | _] ->
             ok = quorate_merge:reach(#{member => Target, look => Theirs}),
             _ = maps:get(has_data, Mine, true) andalso maps:get(leads, Mine) andalso
-                logger:notice("quorate: this node's cluster merges into the cluster of ~ts",
-                              [Target]),
+                quorate_log_queue:log(notice,
+                    "quorate: this node's cluster merges into the cluster of ~ts",
+                    [Target]),
             Plan = #{own => Own, target => Target, mine => Mine, theirs => Theirs},
             {Pid, Ref} = spawn_monitor(?MODULE, run, [Plan]),
             State#state{merge = {Pid, Ref, [Target]}}
@@ -380,23 +388,27 @@ seek(#state{settings = #{own := Own}, look = Look} = State) ->
     end.
 
 log_result({merge, joined}, Targets) ->
-    logger:notice("quorate: this node has joined the cluster of ~ts", [names(Targets)]);
+    quorate_log_queue:log(notice,
+        "quorate: this node has joined the cluster of ~ts", [names(Targets)]);
 log_result({merge, {resumed, Reason}}, Targets) ->
     case obstacle(Reason) of
         undefined ->
-            logger:notice("quorate: the merge into the cluster of ~ts was interrupted (~0tp), and "
-                          "is tried again", [names(Targets), Reason]);
+            quorate_log_queue:log(notice,
+                "quorate: the merge into the cluster of ~ts was interrupted (~0tp), and "
+                "is tried again", [names(Targets), Reason]);
         Text ->
-            logger:warning("quorate: the merge into the cluster of ~ts failed, and is tried again: "
-                           "~ts. Until then each cluster may run a sandbox of the same id",
-                           [names(Targets), Text])
+            quorate_log_queue:log(warning,
+                "quorate: the merge into the cluster of ~ts failed, and is tried again: "
+                "~ts. Until then each cluster may run a sandbox of the same id",
+                [names(Targets), Text])
     end;
 log_result({merge, {waits, Reason}}, Targets) ->
-    logger:warning("quorate: the cluster merge is waiting for the target cluster (~0tp); nothing "
-                   "runs here until one of its members answers: ~ts", [Reason, names(Targets)]);
+    quorate_log_queue:log(warning,
+        "quorate: the cluster merge is waiting for the target cluster (~0tp); nothing "
+        "runs here until one of its members answers: ~ts", [Reason, names(Targets)]);
 log_result(Reason, Targets) ->
-    logger:error("quorate: the merge into the cluster of ~ts crashed: ~0tp",
-                 [names(Targets), Reason]).
+    quorate_log_queue:log(error, "quorate: the merge into the cluster of ~ts crashed: ~0tp",
+                          [names(Targets), Reason]).
 
 names(Members) -> lists:join(", ", [atom_to_binary(Member) || Member <- Members]).
 
@@ -468,11 +480,13 @@ are_running(#{quorum := Ours}, #{quorum := Theirs, cluster := Cluster}) ->
     Ours andalso Theirs andalso Cluster =/= none.
 
 warn(Cluster, {apart, Member}) ->
-    logger:warning("quorate: ~ts belongs to another Quorate cluster (~ts). Both clusters have "
-                   "several voters, or one was restored from a backup, so they don't merge "
-                   "automatically, and each may run a sandbox of the same id; see "
-                   "docs/operations/merging.md", [Member, Cluster]);
+    quorate_log_queue:log(warning,
+        "quorate: ~ts belongs to another Quorate cluster (~ts). Both clusters have "
+        "several voters, or one was restored from a backup, so they don't merge "
+        "automatically, and each may run a sandbox of the same id; see "
+        "docs/operations/merging.md", [Member, Cluster]);
 warn(Cluster, {_, Member}) ->
-    logger:warning("quorate: ~ts belongs to another Quorate cluster (~ts), and the merge has not "
-                   "completed. Each cluster may run a sandbox of the same id; the log of the "
-                   "source cluster's node has the cause", [Member, Cluster]).
+    quorate_log_queue:log(warning,
+        "quorate: ~ts belongs to another Quorate cluster (~ts), and the merge has not "
+        "completed. Each cluster may run a sandbox of the same id; the log of the "
+        "source cluster's node has the cause", [Member, Cluster]).

@@ -123,9 +123,10 @@ forbids_bootstrap(_, _, #peers{verdict = Verdict}) -> Verdict =:= refused.
 log_bootstrap(#peers{verdict = none}) ->
     ok;
 log_bootstrap(Peers) ->
-    logger:warning("quorate: this node bootstraps a new, empty cluster, although a cluster may "
-                   "exist among its peers: ~ts. It keeps looking; set found to false if it must "
-                   "only join", [causes(Peers)]).
+    quorate_log_queue:log(warning,
+        "quorate: this node bootstraps a new, empty cluster, although a cluster may "
+        "exist among its peers: ~ts. It keeps looking; set found to false if it must "
+        "only join", [causes(Peers)]).
 
 %% Internals
 
@@ -165,14 +166,16 @@ has_only_peers(_, {_, Findings}) ->
     lists:usort([element(1, Finding) || Finding <- Findings]) =:= [peer].
 
 log(waits, Now, #peers{verdict = refused, log_at = At} = Peers) when Now >= At ->
-    logger:error("quorate: this node creates nothing and is not ready, because a member among its "
-                 "peers refuses it: ~ts. If that member belongs to another application, correct "
-                 "the setting peers (default: DNS_CLUSTER_QUERY); to replace its cluster from a "
-                 "backup, set await_restore", [causes(Peers)]),
+    quorate_log_queue:log(error,
+        "quorate: this node creates nothing and is not ready, because a member among its "
+        "peers refuses it: ~ts. If that member belongs to another application, correct "
+        "the setting peers (default: DNS_CLUSTER_QUERY); to replace its cluster from a "
+        "backup, set await_restore", [causes(Peers)]),
     Peers#peers{log_at = Now + ?LOG_AGAIN_MS};
 log(waits, Now, #peers{verdict = unanswered, log_at = At} = Peers) when Now >= At ->
-    logger:notice("quorate: this node is looking for its cluster, and waits ~b ms (peers_timeout) "
-                  "for answers: ~ts", [timeout_ms(Peers), causes(Peers)]),
+    quorate_log_queue:log(notice,
+        "quorate: this node is looking for its cluster, and waits ~b ms (peers_timeout) "
+        "for answers: ~ts", [timeout_ms(Peers), causes(Peers)]),
     Peers#peers{log_at = Now + ?LOG_AGAIN_MS};
 log(_, _, Peers) ->
     Peers.

@@ -21,14 +21,14 @@
 
 -type kind() :: tree | set_aside | left_out | skipped | lossy | not_durable
               | timer | load | work | held | projection | replaced | horizon | hung | hung_job
-              | transaction | waiting
+              | transaction | late | waiting
               | start. % kept by quorate_start_failures
 %% Where the check of each table continues.
 -type positions() :: #{kind() => quorate:id()} | resting.
 
 -define(KINDS, [tree, set_aside, left_out, skipped, lossy, not_durable,
                 timer, load, work, held, projection, replaced, horizon, hung, hung_job,
-                transaction, waiting]).
+                transaction, late, waiting]).
 -define(ENTRIES_MAX, 10000).
 -define(EXAMPLES, 3).
 -define(CHECK_MS, 1000).
@@ -107,6 +107,7 @@ summary() ->
                                        {trees_not_durable, not_durable},
                                        {request_horizon_ahead, horizon},
                                        {work_replaced, replaced}, {servers_hung, hung},
+                                       {work_late, late},
                                        {jobs_hung, hung_job}, {steps_in_transactions, transaction}],
                        {First, _} <- [ets:select(table(Kind), Examples, ?EXAMPLES)]]
                    ++ maps:to_list(quorate_start_failures:summary())).
@@ -148,6 +149,7 @@ table(horizon) -> quorate_request_horizon_ahead;
 table(hung) -> quorate_servers_hung;
 table(hung_job) -> quorate_jobs_hung;
 table(transaction) -> quorate_steps_in_transactions;
+table(late) -> quorate_work_late;
 table(waiting) -> quorate_work_waiting;
 table(load) -> quorate_servers_not_loading.
 

@@ -8,6 +8,7 @@
 -export([new/0, failed/3, add/3, clear/1, has/1, list/0, put_blame/2, summary/0, may_try/2]).
 -export([is_newer/1, age_ms/0, put_review/1, for_rebalancer/0]).
 -export([reason/1, expect_crashes/0, may_still_crash/0]).
+-export([put_in_after_start/1, in_after_start/0]).
 
 -export_type([row/0, blame/0]).
 
@@ -46,6 +47,15 @@ expect_crashes() ->
 
 -spec may_still_crash() -> boolean().
 may_still_crash() -> quorate_deadline:left(ets:lookup_element(?FACTS, settled, 2)) > 0.
+
+%% @doc Takes the trees that have yet to finish a message of `after_start'.
+-spec put_in_after_start([quorate:id()]) -> ok.
+put_in_after_start(Ids) ->
+    true = ets:insert(?FACTS, {in_after_start, lists:sublist(Ids, ?EXAMPLES)}),
+    ok.
+
+-spec in_after_start() -> [quorate:id()].
+in_after_start() -> [Id || {_, Ids} <- ets:lookup(?FACTS, in_after_start), Id <- Ids].
 
 %% @doc Takes from a review the workers that have this code, and whether newer states count here.
 -spec put_review({[node()], CountsNewer :: boolean()} | none) -> ok.

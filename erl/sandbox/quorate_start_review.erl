@@ -49,7 +49,8 @@ verdict() ->
 -spec failures(Tried :: code() | none) ->
           #{code := code(), rows := [quorate_start_failures:row()], loading := non_neg_integer(),
             in_load := [quorate:id()], newer := [quorate_start_failures:row()], age_ms := integer(),
-            skipped := [map()], prefixes := quorate_prefixes:prefixes()}.
+            skipped := [map()], prefixes := quorate_prefixes:prefixes(),
+            in_after_start := [quorate:id()]}.
 failures(Tried) ->
     AgeMs = quorate_start_failures:age_ms(), % before the waits, which differ between workers
     Code = quorate_code_identity:get(),
@@ -66,6 +67,7 @@ failures(Tried) ->
     #{code => Code, rows => Rows, newer => Newer, age_ms => AgeMs, loading => Loading,
       skipped => warning(node(), quorate_server_findings:list(skipped)),
       prefixes => quorate_prefixes:all(),
+      in_after_start => quorate_start_failures:in_after_start(),
       in_load => [Id || {Id, _, Use} <- Late, quorate_server_use:is_loading(Use)]}.
 
 %% @doc Runs on each worker, and returns those of the sandboxes that run there with their states.
@@ -175,6 +177,7 @@ conclude(#{code := Code} = Own, Reports) ->
       successors => Successors,
       loading => lists:sum([Count || #{loading := Count} <- Same]),
       in_load => example([{Id, timeout} || #{in_load := Late} <- Same, Id <- Late]),
+      in_after_start => example([{Id, timeout} || #{in_after_start := Ids} <- Same, Id <- Ids]),
       failed => length(Failed),
       example => example(Failed),
       is_rollback => Failed =/= [] andalso without_newer(Failed) =:= [],

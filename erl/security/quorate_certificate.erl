@@ -4,7 +4,7 @@
 %% call `public_key', so the application doesn't depend on it, nor on its records.
 -module(quorate_certificate).
 
--export([serial/1, expiry/1, authority/1, signers/2, load/2]).
+-export([serial/1, expiry/1, expiries/1, authority/1, signers/2, load/2]).
 
 -export_type([credentials/0]).
 
@@ -35,6 +35,13 @@ expiry(Certificate) ->
     {ok, [Year, Month, Day, Hour, Minute, Second], _} = io_lib:fread("~4d~2d~2d~2d~2d~2d", Digits),
     max(0, calendar:datetime_to_gregorian_seconds({{Year, Month, Day}, {Hour, Minute, Second}})
            - calendar:datetime_to_gregorian_seconds({{1970, 1, 1}, {0, 0, 0}})).
+
+%% @doc Returns that of the first certificate in a file, which is the node's, if there is one.
+-spec expiries(Pem :: binary()) -> [non_neg_integer()].
+expiries(Pem) ->
+    try [expiry(Own) || Own <- lists:sublist(certificates(Pem), 1)]
+    catch error:_ -> [] % load/2 reports a damaged file
+    end.
 
 %% @doc Returns the first 16 digits of an authority's fingerprint.
 -spec authority(der()) -> binary().

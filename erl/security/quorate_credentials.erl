@@ -9,10 +9,14 @@
 -behaviour(gen_server).
 
 -export([start_link/1, told/1, attached/0, settle/0, set_cookies/1, answer/2]).
+-export([summary/0]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2, format_status/1]).
 -export([exchange/1, inspect/3]).
 
 -define(POLL_MS, 1000).
+-define(SUMMARY, {?MODULE, summary}).
+%% More than the members warn of, whose clocks may differ.
+-define(EXPIRES_SOON_S, (22 * 24 * 3600)).
 -define(CALL_MS, 5000).
 -define(PAUSE_MIN_MS, 500).
 -define(PAUSE_MAX_MS, 30000).
@@ -57,6 +61,10 @@ told(Body) ->
 -spec attached() -> ok.
 attached() ->
     gen_server:cast(?MODULE, attached).
+
+%% @doc Returns the key for a keep-alive, if a certificate of this node expires soon.
+-spec summary() -> #{certificate => {UnixSeconds :: pos_integer(), File :: binary()}}.
+summary() -> persistent_term:get(?SUMMARY, #{}).
 
 %% @doc Waits until the other workers know this node's cookies, if a rotation is under way.
 -spec settle() -> ok.
@@ -126,7 +134,9 @@ handle_cast(_, State) ->
 handle_info(poll, #state{tls = Tls} = State) ->
     _ = erlang:send_after(?POLL_MS, self(), poll),
     _ = quorate_revocations:is_empty() orelse quorate_dist_tls:guard(),
-    {noreply, poll_cookies(State#state{tls = quorate_dist_tls:poll(Tls)})};
+    Polled = quorate_dist_tls:poll(Tls),
+    ok = put_summary(quorate_dist_tls:first_expiry(Polled), os:system_time(second)),
+    {noreply, poll_cookies(State#state{tls = Polled})};
 %% From a member that this worker is not attached to.
 handle_info({quorate, 1, security, #{revoked := Entries}}, State) ->
     ok = revoke(Entries, State),
@@ -201,7 +211,7 @@ poll_cookies(#state{cookie_file = File, seen = Seen, tried = Tried} = State) ->
         {ok, Cookies} = Seen ->
             change_cookies(Cookies, State#state{tried = Seen, cookie_error = undefined});
         {error, Why} = Seen ->
-            logger:error("quorate: ~ts; the earlier cookies stay in use", [Why]),
+            quorate_log_queue:log(error, "quorate: ~ts; the earlier cookies stay in use", [Why]),
             State#state{tried = Seen, cookie_error = Why};
         Other ->
             State#state{seen = Other}
@@ -214,7 +224,7 @@ change_cookies({_, Alternate} = Cookies, #state{peers = Peers} = State) ->
         _ ->
             ok = quorate_cookies:set(Cookies, peer_ids(Peers)),
             ok = gen_server:cast(quorate_member, cookies),
-            logger:notice("quorate: this node has changed its cookies"),
+            quorate_log_queue:log(notice, "quorate: this node has changed its cookies", []),
             start_exchange(true, State#state{changed = os:system_time(), pause = ?PAUSE_MIN_MS,
                                              peers = case Alternate of [] -> #{}; _ -> Peers end})
     end.
@@ -282,6 +292,12 @@ link_up(Node, IsEarly, #state{links = Links, tls = Tls} = State) ->
             State
     end.
 
+%% Storing the same term again costs nothing.
+put_summary({Expiry, File}, Now) when Expiry < Now + ?EXPIRES_SOON_S ->
+    persistent_term:put(?SUMMARY, #{certificate => {max(1, Expiry), File}});
+put_summary(_, _) ->
+    persistent_term:put(?SUMMARY, #{}).
+
 start_inspection(Node, Link, Tls) ->
     Arguments = [self(), {Node, Link}, quorate_dist_tls:authorities(Tls)],
     try spawn(?MODULE, inspect, Arguments) of
@@ -335,7 +351,8 @@ cut_revoked(Links) ->
 cut(Links, Why) ->
     maps:foreach(fun(Node, #link{controller = Controller}) ->
                          true = exit(Controller, kill),
-                         logger:warning("quorate: cut the link to ~ts: ~ts", [Node, Why])
+                         quorate_log_queue:log(warning,
+                             "quorate: cut the link to ~ts: ~ts", [Node, Why])
                  end, Links).
 
 %% For c_src/node/security/certificates.c.

@@ -11,6 +11,8 @@
 -export([is_on/0, new/0, poll/1, facts/1, authorities/1, guard/0, note_own_guard/0]).
 -export([peer_certificate/1, is_own_revoked/1, history/1, serial_text/1, key_files/0, connect/2]).
 
+-export([first_expiry/1]).
+
 -export_type([files/0]).
 
 -define(TABLE, ssl_dist_opts).
@@ -78,6 +80,21 @@ facts(#files{loaded = Loaded, error = Error} = Files) ->
                  revokes_late => not lists:all(fun can_guard/1, ?ROLES)};
         false ->
             #{tls => off}
+    end.
+
+%% @doc Returns the certificate of this node that expires first. New links use what is loaded, and
+%% a restart what is in the files, so both count.
+-spec first_expiry(files()) -> {UnixSeconds :: non_neg_integer(), File :: binary()} | none.
+first_expiry(#files{loaded = Loaded}) ->
+    Stored = [{Expiry, File} || Role <- ?ROLES, File <- certificate_files(Role),
+                                Expiry <- quorate_certificate:expiries(read_file(File))],
+    InUse = [{quorate_certificate:expiry(Certificate), File}
+             || {Role, #{chain := Chain, signer := Signer}} <- maps:to_list(Loaded),
+                {Own, _, Authorities} <- paths(Role),
+                {Certificate, File} <- [{Signer, Authorities} | [{Each, Own} || Each <- Chain]]],
+    case lists:sort(Stored ++ InUse) of
+        [{First, Path} | _] -> {First, quorate_log:utf8(Path)};
+        [] -> none
     end.
 
 %% @doc Returns the trusted authorities; none if they are unknown.
@@ -229,6 +246,12 @@ read_file(Path) ->
         {error, _} -> <<>>
     end.
 
+%% Also those that only OTP loads, such as with an encrypted key.
+certificate_files(Role) ->
+    Options = options(Role),
+    lists:usort([File || {File, _, _} <- paths(Role)] ++ [File || {certfile, File} <- Options]
+                ++ [File || {certs_keys, Pairs} <- Options, #{certfile := File} <- Pairs]).
+
 %% The paths outlast this application, since the table has them no longer.
 paths(Role) ->
     Known = persistent_term:get(?PATHS, #{}),
@@ -255,7 +278,8 @@ load({_, ByRole} = Contents, #files{loaded = Before} = Files) ->
         [] ->
             ok = install([{Role, with_credentials(Credentials, options(Role))}
                           || {Role, {ok, Credentials}} <- Results]),
-            _ = map_size(Before) > 0 andalso logger:notice("quorate: reloaded the TLS files"),
+            _ = map_size(Before) > 0
+                andalso quorate_log_queue:log(notice, "quorate: reloaded the TLS files", []),
             Files1#files{loaded = maps:from_list([{Role, Credentials}
                                                   || {Role, {ok, Credentials}} <- Results]),
                          history = with_loaded(Results, Files#files.history), error = undefined};
@@ -279,8 +303,9 @@ refuse(Why, Files) ->
                          undefined -> "OTP loads them nevertheless, so new links may fail";
                          _ -> "the earlier files stay in use until the node restarts"
                      end,
-            logger:error("quorate: the TLS files of this node can't be used: ~ts; ~ts",
-                         [Why, Effect]),
+            quorate_log_queue:log(error,
+                "quorate: the TLS files of this node can't be used: ~ts; ~ts",
+                [Why, Effect]),
             Files#files{error = Why}
     end.
 

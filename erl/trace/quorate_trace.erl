@@ -6,7 +6,7 @@
 %% if it turns out to be slow or to fail. The settings come from the member.
 -module(quorate_trace).
 
--export([new/0, configure/1, take_counts/0, current/0]).
+-export([new/0, configure/1, count/1, take_counts/0, current/0]).
 -export([with/2, adopt/2, request/3, member_call/2, serve/4, event/3]).
 -export([share/1, shared/3, pass_on/2, end_job/0]).
 
@@ -70,6 +70,14 @@ is_on() ->
     case config() of
         #config{is_on = IsOn} -> IsOn;
         off -> false
+    end.
+
+%% @doc Counts a call that doesn't pass {@link request/3}.
+-spec count({ok | error, term()}) -> ok.
+count(Result) ->
+    case config() of
+        #config{counts = Counts} -> _ = count(Counts, Result), ok;
+        off -> ok
     end.
 
 %% @doc Returns the calls since the last time, for a keep-alive.

@@ -283,13 +283,20 @@ static enum cli_exit await_result(struct client *client, struct buf *status)
 }
 
 /* Pipelines look only at the exit code and at standard error. */
-static void tell_untested(struct bytes status)
+static void tell_warning(struct bytes status)
 {
     if (bytes_is(term_get_binary(status, "warning"), RELEASE_UNTESTED)) {
         (void)fprintf(stderr,
                       "quorate: warning: nothing was tested: no sandbox has "
                       "written its state on the new release. Send it traffic, "
                       "or give a longer --min-healthy-time\n");
+    } else if (bytes_is(term_get_binary(status, "warning"), RELEASE_STRANDS)) {
+        (void)fprintf(stderr,
+                      "quorate: warning: this rollback strands trees: the new "
+                      "release has raised a @vsn but not `schema`, so the old "
+                      "release can't start the trees that were saved with it. "
+                      "Deploy the new release again, or a fix that keeps its "
+                      "@vsn; `quorate health` shows the waiting trees\n");
     }
 }
 
@@ -309,7 +316,7 @@ int deploy_run(const struct options *options)
                                    ? await_result(&client, &status)
                                    : CLI_EXIT_OK;
 
-        tell_untested(buf_bytes(&status));
+        tell_warning(buf_bytes(&status));
         code = client_print(options, buf_bytes(&status));
         code = code != CLI_EXIT_OK ? code : result;
     }

@@ -72,6 +72,11 @@ static const char *missing_in(struct bytes status, enum options_wait wait)
             term_get_u64(status, "commit_index")) {
         return "it has not caught up yet";
     }
+    if (wait == OPTIONS_WAIT_READY &&
+        term_get_bool(status, "awaits_takeover")) {
+        return "it has yet to take over the states in PostgreSQL; `quorate "
+               "store status` shows what it waits for";
+    }
     if (wait == OPTIONS_WAIT_TOLERANCE &&
         term_get_u64(status, "failure_tolerance") == 0) {
         return "the loss of one more voter would stop the cluster; `quorate "
@@ -123,11 +128,18 @@ static enum cli_exit look(struct client *client, struct wait_starts *starts)
 {
     enum cli_exit code = ask_status(client);
     const char *missing;
+    struct bytes risk;
 
     if (code != CLI_EXIT_OK) {
         return code;
     }
     missing = missing_in(buf_bytes(&client->answer), client->options->wait);
+    risk = term_get_binary(buf_bytes(&client->answer), "stop_risk");
+    if (missing == NULL && risk.size > 0 &&
+        client->options->wait == OPTIONS_WAIT_TOLERANCE) {
+        cells_fill(&client->why, buf_bytes(&client->answer), "{stop_risk}");
+        return CLI_EXIT_TEMPFAIL;
+    }
     if (missing == NULL) {
         return client->options->wait == OPTIONS_WAIT_STARTS
                    ? wait_starts_look(client, starts)

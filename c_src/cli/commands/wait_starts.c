@@ -177,6 +177,11 @@ enum cli_exit wait_starts_look(struct client *client,
         cells_fill(&client->why, term_get(review, "in_load"),
                    "server {id} is still loading its state under the new code, "
                    "and may hang. Stop no further node, and deploy a fix");
+    } else if (term_has(term_get(review, "in_after_start"), "id")) {
+        cells_fill(&client->why, term_get(review, "in_after_start"),
+                   "tree {id} is still handling its message of after_start, "
+                   "and may hang. Stop no further node, and find out what that "
+                   "callback waits for");
     } else {
         starts->failing_ms = 0;
         return await_outcomes(client, starts, report, was_clean);

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Checks that only the member itself can run: disk, certificate, readiness. */
+#include "io/log_output.h"
 #include "io/tls.h"
 #include "node/audit_log/audit_log.h"
 #include "node/consensus/consensus.h"
@@ -10,6 +11,7 @@
 #include "node/memory/memory.h"
 #include "node/monitoring/internal.h"
 #include "node/sandboxes/sandboxes.h"
+#include "node/workers/agents.h"
 #include "security/cookies.h"
 
 #include <string.h>
@@ -36,6 +38,26 @@ void check_audit_log_failing(const struct node *node, struct findings *findings)
 
     if (problem != NULL) {
         findings_add(findings, node->self->name, "%s", problem);
+    }
+}
+
+void check_log_blocked(const struct node *node, struct findings *findings)
+{
+    const struct agent *agent;
+    size_t position = 0;
+    uint64_t dropped;
+
+    if (log_output_is_blocked(&dropped)) {
+        findings_add(findings, node->self->name, "%llu lines are dropped",
+                     (unsigned long long)dropped);
+    }
+    while ((agent = agents_next(node, &position)) != NULL) {
+        uint64_t count = agent->problems[PROBLEM_LOG_BLOCKED].count;
+
+        if (agent->link != NULL && count > 0) {
+            findings_add(findings, agent->worker, "%llu lines are dropped",
+                         (unsigned long long)count - 1);
+        }
     }
 }
 
@@ -147,6 +169,43 @@ void check_certificate_ends_soon(const struct node *node,
                                  struct findings *findings)
 {
     add_certificate(node, findings, 0, CERTIFICATE_SOON_DAYS);
+}
+
+static void add_node_certificates(const struct node *node,
+                                  struct findings *findings, bool has_expired)
+{
+    const struct agent *agent;
+    uint64_t now_s = sys_wall_s();
+    size_t position = 0;
+
+    while ((agent = agents_next(node, &position)) != NULL) {
+        uint64_t end_s = agent->certificate.expiry_s;
+
+        if (agent->link == NULL || end_s == 0 ||
+            has_expired != (end_s < now_s)) {
+            continue;
+        }
+        if (has_expired) {
+            findings_add(findings, agent->worker, "%s",
+                         agent->certificate.file);
+        } else if (end_s - now_s < (uint64_t)CERTIFICATE_DAYS * DAY_S) {
+            findings_add(findings, agent->worker, "%llu days are left: %s",
+                         (unsigned long long)(end_s - now_s) / DAY_S,
+                         agent->certificate.file);
+        }
+    }
+}
+
+void check_node_certificate_expired(const struct node *node,
+                                    struct findings *findings)
+{
+    add_node_certificates(node, findings, true);
+}
+
+void check_node_certificate_ends(const struct node *node,
+                                 struct findings *findings)
+{
+    add_node_certificates(node, findings, false);
 }
 
 void check_certificate_revoked(const struct node *node,

@@ -121,6 +121,14 @@ void check_clusters_apart(const struct node *node, struct findings *findings)
     }
 }
 
+void check_beside_lost_majority(const struct node *node,
+                                struct findings *findings)
+{
+    if (node->is_beside_lost) {
+        findings_add(findings, node->self->name, "%s", "");
+    }
+}
+
 void check_peer_refuses(const struct node *node, struct findings *findings)
 {
     if (node->awaits_peers && node->peer_search == PEER_SEARCH_REFUSED) {

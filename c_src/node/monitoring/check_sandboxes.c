@@ -4,6 +4,7 @@
 #include "node/monitoring/internal.h"
 #include "node/partitions/partitions.h"
 #include "node/sandboxes/sandboxes.h"
+#include "node/scheduling/cordons.h"
 #include "node/scheduling/scheduling.h"
 #include "node/server_modules/server_modules.h"
 #include "node/shared/locals.h"
@@ -102,6 +103,31 @@ void check_drain_stuck(const struct node *node, struct findings *findings)
         if (scheduling_is_stuck(node, worker)) {
             findings_add(findings, worker->name, "left: %u",
                          (unsigned)worker->sandbox_count);
+        }
+    }
+}
+
+void check_cordon_blocks_failover(const struct node *node,
+                                  struct findings *findings)
+{
+    const struct cordon_risk *risk = cordons_risk(node);
+
+    if (risk->cordoned[0] != '\0') {
+        findings_add(findings, bytes_of_string(risk->cordoned),
+                     "it is needed if %s stops", risk->needed);
+    }
+}
+
+void check_worker_cordoned(const struct node *node, struct findings *findings)
+{
+    const struct worker *worker;
+    size_t position = 0;
+
+    while ((worker = map_next(&node->machine.registry.workers, &position)) !=
+           NULL) {
+        if (worker->lease != 0 && worker->standing != WORKER_OPEN) {
+            findings_add(findings, worker->name, "%s",
+                         registry_standing_name(worker->standing));
         }
     }
 }
@@ -343,7 +369,9 @@ static void add_server_problems(const struct node *node,
 
     while ((agent = agents_next(node, &position)) != NULL) {
         add_servers(findings, agent, &agent->servers[kind],
-                    kind == STATES_NOT_STARTING ? "sandboxes" : "servers");
+                    kind == STATES_NOT_STARTING || kind == SERVERS_WORK_LATE
+                        ? "sandboxes"
+                        : "servers");
     }
 }
 
@@ -415,6 +443,11 @@ void check_steps_in_transactions(const struct node *node,
                                  struct findings *findings)
 {
     add_server_problems(node, findings, SERVERS_STEPS_IN_TRANSACTIONS);
+}
+
+void check_work_late(const struct node *node, struct findings *findings)
+{
+    add_server_problems(node, findings, SERVERS_WORK_LATE);
 }
 
 void check_servers_hung(const struct node *node, struct findings *findings)

@@ -158,6 +158,14 @@
           "The logs of the nodes name the cause. With several voters, run "    \
           "`quorate cluster merge apply` on the cluster to give up. To keep "  \
           "both, give them different `cluster` names.")                        \
+    CHECK(beside_lost_majority, MEMBER, WARNING, 30000,                        \
+          "This node is connected to another cluster, which has lost its "     \
+          "majority. That happens if nodes return with empty disks.",          \
+          "This node can't join that cluster, and has none of its states. "    \
+          "If it has a cluster of its own, its keys start empty.",             \
+          "Send no calls to this node. Run `quorate health` on the other "     \
+          "nodes, and restore their majority; the log of this node names "     \
+          "them.")                                                             \
     CHECK(peer_refuses, MEMBER, CRITICAL, 0,                                   \
           "A member at one of the hosts in `peers` refuses this new node, "    \
           "usually because it has another cookie.",                            \
@@ -328,6 +336,21 @@
           "Nothing yet.",                                                      \
           "Run `quorate pki issue --force`, install the new "                  \
           "certificate, and run `systemctl reload quorate`.")                  \
+    CHECK(node_certificate_expired, MEMBER, WARNING, 0,                        \
+          "A certificate of this Erlang node's own distribution has "          \
+          "expired, so the node can't connect to another node, or return "     \
+          "after a restart.",                                                  \
+          "Existing links stay. `quorate wait --for tolerance` fails.",        \
+          "Issue a new certificate, as with `quorate pki issue --force`, "     \
+          "and replace the named file and its key. The node loads them "       \
+          "without a restart.")                                                \
+    CHECK(node_certificate_ends, MEMBER, WARNING, 0,                           \
+          "A certificate of this Erlang node's own distribution expires "      \
+          "within 3 weeks.",                                                   \
+          "Nothing yet.",                                                      \
+          "Issue a new certificate, as with `quorate pki issue --force`, "     \
+          "and replace the named file and its key. The node loads them "       \
+          "without a restart.")                                                \
     CHECK(clock_differs, CLUSTER, WARNING, 0,                                  \
           "The clocks of this member and the queried member differ by a "      \
           "second or more.",                                                   \
@@ -352,6 +375,14 @@
           "This worker has a lease, but doesn't answer.",                      \
           "When the lease expires, its sandboxes start on other workers.",     \
           "Check that its host runs and reaches the members.")                 \
+    CHECK(node_without_lease, MEMBER, WARNING, 30000,                          \
+          "This Erlang node has had no lease for 30 s, although its member "   \
+          "is running.",                                                       \
+          "The node runs no sandboxes, is not ready, and keeps asking for "    \
+          "a lease.",                                                          \
+          "Run `quorate health` on the other nodes: they may lack a "          \
+          "majority. Otherwise the log of this node has the reason; if it "    \
+          "has none, restart the node.")                                       \
     CHECK(worker_hung, MEMBER, WARNING, 0,                                     \
           "This worker didn't stop its sandboxes when its lease expired, and " \
           "may still be running.",                                             \
@@ -370,6 +401,18 @@
           "These sandboxes keep running there, and the moves are retried.",    \
           "`quorate workers` shows the free capacity. Start workers, or run "  \
           "`quorate worker uncordon`.")                                        \
+    CHECK(cordon_blocks_failover, CLUSTER, WARNING, 60000,                     \
+          "This worker is cordoned or drained, and if one more worker "        \
+          "stopped, sandboxes would have nowhere to run. A cordon outlasts "   \
+          "a restart of its node.",                                            \
+          "`quorate wait --for tolerance` fails. Sandboxes keep running.",     \
+          "Run `quorate worker uncordon` with this worker's name, or start "   \
+          "another worker, before you stop a node.")                           \
+    CHECK(worker_cordoned, CLUSTER, NOTE, 60000,                               \
+          "This worker is running, but is cordoned or drained.",               \
+          "It gets no sandboxes, even after a restart of its node.",           \
+          "When its maintenance is over, run `quorate worker uncordon` "       \
+          "with its name.")                                                    \
     CHECK(node_missing, CLUSTER, WARNING, 0,                                   \
           "`expected_nodes` or `set_expected_nodes` names this node, but it "  \
           "is not connected.",                                                 \
@@ -519,17 +562,31 @@
           "The log of the worker has the whole error. Deploy code that "       \
           "loads this state, or revert or delete the server.")                 \
     CHECK(server_calls_raising, CLUSTER, WARNING, 0,                           \
-          "At least 5 % of the calls to the servers of a module keep raising " \
-          "exceptions.",                                                       \
+          "At least 5 % of the calls to the servers of a module keep "         \
+          "raising exceptions.",                                               \
           "The callers get the exceptions, and the states stay unchanged.",    \
-          "The view Servers of the dashboard has the latest exceptions, and "  \
-          "the logs of the workers have their messages. Fix the callback, or " \
-          "roll the release back.")                                            \
+          "The view Servers of the dashboard has the latest exceptions, "      \
+          "and the logs of the workers have their messages. Fix the "          \
+          "callback, or whatever it depends on.")                              \
     CHECK(servers_hung, MEMBER, WARNING, 0,                                    \
           "A callback of a server has not returned for over a minute.",        \
           "The server's calls, timers and jobs wait.",                         \
           "The log of the worker says where it is. Move slow work into a "     \
           "job. Killing the server's process restarts it.")                    \
+    CHECK(work_late, MEMBER, WARNING, 0,                                       \
+          "A timer or a job is more than two minutes late on this worker.",    \
+          "It stays stored, and runs once its sandbox handles messages and "   \
+          "can save again.",                                                   \
+          "Look at the other findings. Otherwise find out what the process "   \
+          "of the named sandbox is doing; `quorate top` shows long message "   \
+          "queues. Killing the process restarts it.")                          \
+    CHECK(wakeups_late, CLUSTER, WARNING, 30000,                               \
+          "Sandboxes with timers have not woken two minutes after their "      \
+          "time, or have been starting for as long.",                          \
+          "Their timers and jobs stay stored, and run once they have "         \
+          "started.",                                                          \
+          "Look at the other findings. `quorate sandbox show ID` names the "   \
+          "worker; find out what the start waits for there.")                  \
     CHECK(timers_failing, MEMBER, WARNING, 0,                                  \
           "A timer of a server has failed three times in a row.",              \
           "The timer is repeated, after pauses of up to an hour.",             \
@@ -620,11 +677,12 @@
           "and give it a `timeout`, as the guide to the life of a job shows.") \
     CHECK(states_not_starting, MEMBER, NOTE, 0,                                \
           "Saved states have failed to start on this worker.",                 \
-          "They stay stored, and run on a worker with other code while there " \
-          "is one.",                                                           \
-          "Stop the deployment, and keep the old nodes running. The log of "   \
-          "the worker has the errors. Deploy a fix. The earlier release "      \
-          "can't load states that were saved with a higher `vsn`.")            \
+          "They stay stored, and run on a worker with other code while "       \
+          "there is one.",                                                     \
+          "The log of the worker has the errors. Remove their cause, or "      \
+          "fix the code, and meanwhile keep any nodes with other code "        \
+          "running. Earlier code can't load states that were saved with a "    \
+          "higher `vsn`.")                                                     \
     CHECK(code_change_skipped, MEMBER, NOTE, 0,                                \
           "A child has a new version, but only its adapter has converted its " \
           "state.",                                                            \
@@ -720,18 +778,20 @@
           "Callers get the errors. Nothing that was acknowledged is lost.",    \
           "Look at the other findings, and for overload in `quorate top`.")    \
     CHECK(sandbox_calls_failing, MEMBER, WARNING, 90000,                       \
-          "At least 5 % of the calls by id that the workers of this member "   \
-          "make keep failing.",                                                \
+          "At least 5 % of the calls that the workers of this member make "    \
+          "to sandboxes keep failing: by id, to servers, or to trees by "      \
+          "name or by a looked-up pid.",                                       \
           "Callers get the errors.",                                           \
           "Look for sandboxes that crash, and for long message queues in "     \
           "`quorate top`.")                                                    \
     CHECK(starts_failing, CLUSTER, WARNING, 90000,                             \
-          "At least 5 % of the starts of sandboxes keep failing, or end in a " \
-          "crash.",                                                            \
-          "Each sandbox is tried again with a backoff, and keeps its state.",  \
+          "At least 5 % of the starts of sandboxes keep failing, or end in "   \
+          "a crash.",                                                          \
+          "Each sandbox is tried again with a backoff, and keeps its "         \
+          "state.",                                                            \
           "`quorate sandbox show ID` and the logs of the workers have the "    \
-          "reasons. "                                                          \
-          "Suspect the last deployment.")                                      \
+          "reasons. Suspect what the starts depend on, and any recent "        \
+          "change of the code.")                                               \
     CHECK(config_refused, MEMBER, WARNING, 0,                                  \
           "A callback on this worker has refused the cluster's "               \
           "configuration, has crashed, or took too long.",                     \
@@ -799,6 +859,12 @@
         "The member retries at growing intervals, and other members try too.", \
         "Run `quorate alert test` on this member, and check the URL and the "  \
         "network.")                                                            \
+    CHECK(log_blocked, MEMBER, NOTE, 0,                                        \
+          "Nobody reads the log of this node or member.",                      \
+          "Leases don't wait for the log. Their lines are kept for a "         \
+          "while, and then dropped and counted. Other processes that log "     \
+          "may wait, and so may their callers.",                               \
+          "Repair or restart whatever collects the output of that process.")   \
     CHECK(not_ready, MEMBER, WARNING, 0,                                       \
           "This member is still applying the log, or has not been "            \
           "added to the cluster.",                                             \

@@ -50,6 +50,7 @@ const struct findings *checks_look(struct node *node)
     findings = &own->looks[own->newest];
     note_leaders(node);
     findings_begin(findings, before, node->now_ms);
+    findings->window_ms = node->settings->health_window_ms;
     for (size_t i = 0; i < CHECK_COUNT; i++) {
         findings_of(findings, &checks[i]);
         checks[i].look(node, findings);
@@ -203,6 +204,22 @@ void checks_each_finding(struct node *node, const struct findings *findings,
     for (size_t i = 0; i < report.count; i++) {
         if (!report.findings[i].is_note) {
             visit(node, &report.findings[i], report.origins[i]);
+        }
+    }
+}
+
+void checks_each_latest(const struct node *node,
+                        void (*visit)(const struct health_finding *finding,
+                                      void *arg),
+                        void *arg)
+{
+    const struct checks *own = &node->monitoring->checks;
+    struct report report = {.node = node};
+
+    add_cluster(&report, node, &own->looks[own->newest]);
+    for (size_t i = 0; i < report.count; i++) {
+        if (!report.findings[i].is_note) {
+            visit(&report.findings[i], arg);
         }
     }
 }

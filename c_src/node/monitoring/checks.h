@@ -9,7 +9,7 @@
  *   findings.c         findings with their start times
  *   neighbours.c       findings of other members
  *   replicas.c         sandboxes without a reachable majority of replicas
- *   slow_starts.c      sandboxes that stay `starting`
+ *   slow_starts.c      sandboxes that stay `starting`, or wake late
  *   checks.c           runs all checks every second, and answers calls
  *
  * Calls are answered from memory. Private to node/monitoring/. */
@@ -94,6 +94,8 @@ struct slow_starts_found {
     uint32_t count;
     uint32_t longest_ms;
     struct sandbox_label longest;
+    uint32_t late_count; /* with timers that wait */
+    struct sandbox_label late;
 };
 
 /* An iteration like that of `struct replicas`. */
@@ -142,6 +144,12 @@ typedef void checks_finding_cb(struct node *node,
                                uint64_t origin);
 void checks_each_finding(struct node *node, const struct findings *findings,
                          checks_finding_cb *visit);
+
+/* The same for the last run. */
+void checks_each_latest(const struct node *node,
+                        void (*visit)(const struct health_finding *finding,
+                                      void *arg),
+                        void *arg);
 
 /* Returns whether trouble with the database may keep workers from their leases.
  */

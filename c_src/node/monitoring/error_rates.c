@@ -29,7 +29,8 @@ void error_rates_tick(struct node *node)
     if (node->now_ms < rates->due_ms) {
         return;
     }
-    rates->due_ms = node->now_ms + ERROR_RATES_MARK_MS;
+    rates->due_ms =
+        node->now_ms + node->settings->health_window_ms / ERROR_RATES_MARKS;
     for (size_t i = 0; i < ERROR_SUBJECTS; i++) {
         rates->marks[rates->oldest][i] = counts_of(node, (enum error_subject)i);
     }
@@ -59,9 +60,16 @@ static void find_errors(const struct node *node, struct findings *findings,
     uint64_t all =
         now.all - before->all > failed ? now.all - before->all : failed;
 
-    if (failed >= FAILED_MIN && failed * 100 >= all * FAILED_PERCENT_MIN) {
+    if (failed < FAILED_MIN || failed * 100 < all * FAILED_PERCENT_MIN) {
+        return;
+    }
+    if (findings->window_ms == FINDINGS_WINDOW_MS) {
         findings_add(findings, about, "%llu of %llu in the last minute",
                      (unsigned long long)failed, (unsigned long long)all);
+    } else {
+        findings_add(findings, about, "%llu of %llu in the last %u s",
+                     (unsigned long long)failed, (unsigned long long)all,
+                     (unsigned)findings->window_ms / 1000);
     }
 }
 

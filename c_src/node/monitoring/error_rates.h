@@ -10,12 +10,12 @@ struct node;
 
 enum error_subject {
     ERRORS_OF_CALLS,
-    ERRORS_OF_SANDBOX_CALLS, /* by id, as the workers of this member report */
+    ERRORS_OF_SANDBOX_CALLS, /* as the workers of this member report them */
     ERRORS_OF_STARTS,
     ERROR_SUBJECTS /* count */
 };
 
-enum { ERROR_RATES_MARKS = 6, ERROR_RATES_MARK_MS = 10000 };
+enum { ERROR_RATES_MARKS = 6 }; /* within `health_window_ms` */
 
 /* Counted since the start of the member. */
 struct error_counts {

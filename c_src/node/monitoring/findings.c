@@ -12,6 +12,7 @@ void findings_begin(struct findings *findings, const struct findings *before,
 {
     ensure(before != findings);
     findings->now_ms = now_ms;
+    findings->window_ms = FINDINGS_WINDOW_MS;
     findings->before = before;
     findings->check = NULL;
     findings->of_check = 0;
@@ -85,5 +86,10 @@ void findings_add(struct findings *findings, struct bytes about,
 bool finding_is_told(const struct findings *findings,
                      const struct finding *finding)
 {
-    return findings->now_ms - finding->first_ms >= finding->check->patience_ms;
+    uint64_t patience_ms = finding->check->patience_ms;
+
+    if (patience_ms >= FINDINGS_WINDOW_MS / 2) {
+        patience_ms = patience_ms * findings->window_ms / FINDINGS_WINDOW_MS;
+    }
+    return findings->now_ms - finding->first_ms >= patience_ms;
 }

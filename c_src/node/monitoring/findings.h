@@ -17,6 +17,7 @@ enum {
     FINDINGS_NOTES_MAX = 32,    /* in addition, so notes displace no finding */
     FINDINGS_OF_CHECK_MAX = 12, /* so that no check uses up the list */
     FINDINGS_NODE_SIZE_MAX = 255,
+    FINDINGS_WINDOW_MS = 60000, /* the default of `health_window_ms` */
 };
 
 struct node;
@@ -50,6 +51,7 @@ struct finding {
 
 struct findings {
     uint64_t now_ms;
+    uint32_t window_ms;            /* scales the long patiences */
     const struct check *check;     /* the current check */
     const struct findings *before; /* the previous run; NULL: none */
     size_t of_check;

@@ -52,11 +52,29 @@ static bool has_started(const void *source, struct buf *why)
     return node->own_worker != OWN_WORKER_STARTING || node->is_leaving;
 }
 
+/* The node's last report may be old. A spare member has no log to ask. */
+static bool lacks_lease(const struct node *node)
+{
+    const struct worker *worker;
+
+    if (node->own_worker != OWN_WORKER_HERE &&
+        node->own_worker != OWN_WORKER_ELSEWHERE) {
+        return node->own_worker == OWN_WORKER_DETACHED;
+    }
+    if (node->own_node[0] == '\0' || !node->is_ready ||
+        !node->self->is_expected) {
+        return false;
+    }
+    worker = registry_worker(&node->machine.registry,
+                             bytes_of_string(node->own_node));
+    return worker == NULL || worker->lease == 0;
+}
+
 static bool has_worker(const void *source, struct buf *why)
 {
     const struct node *node = (const struct node *)source;
 
-    if (node->own_worker == OWN_WORKER_DETACHED) {
+    if (lacks_lease(node)) {
         buf_printf(why, "its Erlang node has no lease");
         if (node->awaits_peers) {
             buf_printf(why, ": %s", node_peers_text(node));
@@ -167,6 +185,30 @@ void check_node_waiting(const struct node *node, struct findings *findings)
                      (const char *)why.data);
     }
     buf_close(&why);
+}
+
+/* Returns whether another finding says why no worker gets a lease. */
+static bool grants_no_leases(const struct node *node)
+{
+    if (node->awaits_peers) {
+        return node->peer_search != PEER_SEARCH_OTHER_CLUSTER;
+    }
+    return !membership_is_waiting(node) &&
+           (!consensus_accepts_changes(node) ||
+            !mode_may_place(&node->machine) || postgres_is_held(node) ||
+            checks_blame_database(node));
+}
+
+void check_node_without_lease(const struct node *node,
+                              struct findings *findings)
+{
+    if (lacks_lease(node) && !node->is_leaving && !grants_no_leases(node)) {
+        findings_add(findings,
+                     node->own_node[0] == '\0'
+                         ? node->self->name
+                         : bytes_of_string(node->own_node),
+                     "%s", node->awaits_peers ? node_peers_text(node) : "");
+    }
 }
 
 /* --- For the command line ------------------------------------------------- */

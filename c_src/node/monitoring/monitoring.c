@@ -4,6 +4,7 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "io/http_server.h"
+#include "io/log_output.h"
 #include "node/dashboard/dashboard.h"
 #include "node/links/links.h"
 #include "node/monitoring/internal.h"
@@ -215,8 +216,20 @@ static void close_monitoring(struct node *node)
     neighbours_close(node);
 }
 
+static void flush_log(void)
+{
+    uint64_t dropped = log_output_flush();
+
+    if (dropped > 0) {
+        log_line(LOG_WARN, "log_lines_dropped",
+                 "count=%llu why=\"nobody was reading standard error\"",
+                 (unsigned long long)dropped);
+    }
+}
+
 static void tick(struct node *node)
 {
+    flush_log();
     history_take(&node->monitoring->history, node, node->now_ms);
     error_rates_tick(node);
     capacity_tick(node);

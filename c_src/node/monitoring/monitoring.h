@@ -4,6 +4,7 @@
  *
  *   metrics.c     metrics of the process; other parts have their own metrics.c
  *   health.c      the checks behind /livez, /readyz and /quorumz
+ *   gates.c       what `quorate wait --for tolerance` waits for
  *   checks.h      health checks of the cluster
  *   alerting.h    sends their findings to people
  *   capacity.h    forecasts, and the capacity for a failover
@@ -32,6 +33,10 @@ void monitoring_reload_token(struct node *node);
 
 /* The same for the files with the receivers of alerts. */
 void monitoring_reload_receivers(struct node *node);
+
+/* Appends why keys might not answer after the stop of one node, apart from the
+ * voters and the replicas. `why` is empty, and stays so if nothing is known. */
+void monitoring_explain_stop_risk(struct node *node, struct buf *why);
 
 /* Returns the metrics of all parts. */
 const struct metric *const *monitoring_rows(const struct node *node);

@@ -151,6 +151,10 @@ uint64_t postgres_adoptable(const struct node *node);
 bool postgres_is_held(const struct node *node);
 bool postgres_may_be_held(const struct node *node);
 
+/* Returns whether it has `postgres_failover`, and can't serve before it has
+ * taken over, or has read in the database that there is nothing to take. */
+bool postgres_awaits_takeover(const struct node *node);
+
 /* Returns whether it is held by a cluster that still writes its heartbeat. */
 bool postgres_awaits_running(const struct node *node);
 

@@ -151,6 +151,14 @@ bool postgres_is_held(const struct node *node)
            node->postgres->hold.count > 0;
 }
 
+bool postgres_awaits_takeover(const struct node *node)
+{
+    return node->settings->postgres_failover &&
+           !node->settings->await_restore &&
+           (postgres_is_held(node) || mode_is_adopting_first(&node->machine) ||
+            (postgres_may_be_held(node) && !watch_is_down(node)));
+}
+
 /* --- The binding ---------------------------------------------------------- */
 
 const struct pg_cluster *watch_own_row(const struct node *node)

@@ -65,8 +65,8 @@ int trouble_receive(struct node *node, struct link *link, struct bytes message,
     (void)link;
     (void)shared;
     if (fields.rv == 0) {
-        node->database_trouble_ms = u64_max(node->database_trouble_ms,
-                                            u64_minus(node->now_ms, age_ms));
+        node->database_trouble_ms =
+            u64_max(node->database_trouble_ms, u64_minus(node->now_ms, age_ms));
     }
     return 0;
 }

@@ -361,6 +361,10 @@ static void step(struct node *node, struct request *request)
     if (request->api.type == API_DEPLOY_PROMOTE ||
         request->api.type == API_DEPLOY_FINISH) {
         command.deployment.text = bytes_of_string(rollout_caveat(rollout));
+    } else if (command.deployment.step == STEP_ROLL_BACK &&
+               !deployment->changes_schema) {
+        command.deployment.text =
+            bytes_of_string(rollout_rollback_caveat(rollout));
     }
     request_propose(node, request, &command, stepped);
 }

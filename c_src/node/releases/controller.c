@@ -50,6 +50,12 @@ const char *rollout_caveat(const struct rollout *rollout)
                : "";
 }
 
+const char *rollout_rollback_caveat(const struct rollout *rollout)
+{
+    return rollout != NULL && rollout->evidence.raises_vsn ? RELEASE_STRANDS
+                                                           : "";
+}
+
 void rollouts_reset(struct node *node)
 {
     struct releases_part *part = node->releases;
@@ -78,6 +84,8 @@ static void begin_stage(const struct node *node, struct rollout *rollout,
         rollout->overruled = deployment->overruled;
         rollout->old_most = 0;
         memset(rollout->evidence.failed, 0, sizeof(rollout->evidence.failed));
+        memset(rollout->evidence.crash_loops, 0,
+               sizeof(rollout->evidence.crash_loops));
     }
     rollout->stage = (struct stage){
         .changed_ms = deployment->changed_ms,
@@ -199,7 +207,10 @@ static bool check_is_worse(const struct evidence *evidence)
 
 void rollout_surveyed(struct rollout *rollout, const struct evidence *evidence)
 {
+    bool raises_vsn = rollout->evidence.raises_vsn; /* outlasts the workers */
+
     rollout->evidence = *evidence;
+    rollout->evidence.raises_vsn |= raises_vsn;
     rollout->evidence_ms = rollout->survey_ms;
     rollout->stage.bad_checks =
         check_is_worse(evidence) ? rollout->stage.bad_checks + 1 : 0;
@@ -453,13 +464,37 @@ static void judge_restarts(struct node *node, struct rollout *rollout,
     }
 }
 
+/* Too few sandboxes for a verdict may still be too many for a promotion. The
+ * pause waits until the deployment would be healthy, since further failures may
+ * yet roll it back. */
+static void judge_crash_loops(struct node *node, struct rollout *rollout,
+                              const struct deployment *deployment)
+{
+    const uint64_t *loops = rollout->evidence.crash_loops;
+    const struct sample canary = {loops[SIDE_NEW], deployment->sandboxes};
+    const struct sample others = {loops[SIDE_OLD], rollout->old_most};
+    struct reason reason;
+
+    if (rollout->stage.is_healthy &&
+        verdict_is_doubtful(canary, others, deployment->rules.tolerance)) {
+        (void)snprintf(reason.text, sizeof(reason.text),
+                       "crash_loops: %u of %u sandboxes on the new release, %u "
+                       "of %u on the old release",
+                       (unsigned)size_min(canary.failed, canary.size),
+                       (unsigned)canary.size, (unsigned)others.failed,
+                       (unsigned)others.size);
+        rollout->stage.is_healthy = false;
+        propose(node, rollout, STEP_PAUSE, reason.text);
+    }
+}
+
 static void judge(struct node *node, struct rollout *rollout,
                   const struct deployment *deployment)
 {
     /* During an adoption, the census lacks sandboxes that should run. */
     bool is_complete = !node->machine.registry.is_incomplete;
     bool is_outage = rollout->census.in_database > 0 &&
- (!node->has_database || node_has_database_trouble(node));
+                     (!node->has_database || node_has_database_trouble(node));
     struct reason reason;
 
     if (is_complete) {
@@ -491,6 +526,7 @@ static void judge(struct node *node, struct rollout *rollout,
         return;
     }
     judge_restarts(node, rollout, deployment);
+    judge_crash_loops(node, rollout, deployment);
     if (rollout->stage.is_healthy && !deployment->is_paused &&
         deployment->rules.auto_promote != 0) {
         propose(node, rollout,

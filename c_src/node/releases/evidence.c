@@ -80,6 +80,10 @@ static void answered(struct node *node, void *user, struct bytes name,
             number_of(answer, failure_name((enum failure_kind)kind),
                       REGISTRY_SANDBOXES_MAX);
     }
+    evidence->crash_loops[side] +=
+        number_of(answer, "crash_loops", REGISTRY_SANDBOXES_MAX);
+    evidence->raises_vsn |=
+        side == SIDE_NEW && term_get_bool(answer, "raises_vsn");
     add_rate(&evidence->restarts[side], answer, "restarts", "running_ms");
     if (side == SIDE_OLD) {
         add_rate(&evidence->usual_restarts, answer, "all_restarts",

@@ -101,13 +101,15 @@ enum side { SIDE_NEW, SIDE_OLD, SIDES };
 /* The answers of the workers to one survey. */
 struct evidence {
     uint64_t failed[FAILURE_KINDS][SIDES]; /* sandboxes */
-    uint64_t writes;                       /* under the deployment */
-    struct rate restarts[SIDES];           /* of children */
-    struct rate usual_restarts;            /* since the old workers started */
-    uint32_t workers[SIDES];               /* that have answered */
-    uint32_t failed_checks[SIDES];         /* of these */
-    uint32_t silent;                       /* workers of the new release */
-    char check[64];                        /* why a new worker's has failed */
+    uint64_t crash_loops[SIDES];           /* sandboxes with repeated crashes */
+    bool raises_vsn; /* the old release can't start the trees of the new one */
+    uint64_t writes; /* under the deployment */
+    struct rate restarts[SIDES];   /* of children */
+    struct rate usual_restarts;    /* since the old workers started */
+    uint32_t workers[SIDES];       /* that have answered */
+    uint32_t failed_checks[SIDES]; /* of these */
+    uint32_t silent;               /* workers of the new release */
+    char check[64];                /* why a new worker's has failed */
 };
 
 /* A survey outlives its rollout, so it has only the number. */
@@ -174,10 +176,10 @@ struct rollout {
     struct census counting;
     uint64_t old_most; /* of all censuses */
     struct evidence evidence;
-    uint64_t evidence_ms;   /* when that survey began; 0: there is none */
-    uint64_t survey_ms;     /* when the last survey began */
-    uint64_t step_due_ms;   /* no proposal before */
-    uint64_t unused_ms; /* the release had no sandbox until then, at least */
+    uint64_t evidence_ms; /* when that survey began; 0: there is none */
+    uint64_t survey_ms;   /* when the last survey began */
+    uint64_t step_due_ms; /* no proposal before */
+    uint64_t unused_ms;   /* the release had no sandbox until then, at least */
     struct moves moves;
 };
 
@@ -204,6 +206,8 @@ struct releases_part {
 struct rollout *rollout_of(const struct node *node, uint64_t number);
 /* Returns the reason for a step forward, which is empty or a warning. */
 const char *rollout_caveat(const struct rollout *rollout);
+/* The same for a rollback that keeps the states. */
+const char *rollout_rollback_caveat(const struct rollout *rollout);
 void rollouts_reset(struct node *node);
 void rollouts_event(struct node *node, const struct command_event *event);
 /* Called with a new census, or new evidence. */

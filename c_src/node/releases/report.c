@@ -158,7 +158,8 @@ static void put_dropped(const struct deployment *deployment,
 /* The log stores the warning of the last step as its reason. */
 static bool has_warning(const struct deployment *deployment)
 {
-    return strcmp(deployment->reason, RELEASE_UNTESTED) == 0;
+    return strcmp(deployment->reason, RELEASE_UNTESTED) == 0 ||
+           strcmp(deployment->reason, RELEASE_STRANDS) == 0;
 }
 
 /* The warning of the last step holds only until a sandbox writes. */
@@ -171,7 +172,12 @@ static const char *warning_of(const struct node *node,
         (has_warning(deployment) || rollout->stage.is_healthy)) {
         return rollout_caveat(rollout);
     }
-    return has_warning(deployment) ? RELEASE_UNTESTED : "";
+    if (has_warning(deployment)) {
+        return deployment->reason;
+    }
+    return deployment->phase == DEPLOYMENT_ROLLED_BACK
+               ? rollout_rollback_caveat(rollout)
+               : "";
 }
 
 /* Appends what every member knows. */

@@ -37,6 +37,15 @@ bool verdict_is_worse(struct sample canary, struct sample others,
            failed > verdict_allowed(canary.size, others, tolerance);
 }
 
+bool verdict_is_doubtful(struct sample canary, struct sample others,
+                         uint32_t tolerance)
+{
+    uint64_t failed = canary.failed < canary.size ? canary.failed : canary.size;
+
+    return failed > 1 &&
+           failed > verdict_allowed(canary.size, others, tolerance);
+}
+
 bool verdict_is_more_frequent(struct rate canary, struct rate others)
 {
     double expected;

@@ -23,6 +23,10 @@ uint64_t verdict_allowed(uint64_t canary_size, struct sample others,
 bool verdict_is_worse(struct sample canary, struct sample others,
                       uint32_t tolerance);
 
+/* The same from two failed sandboxes on. */
+bool verdict_is_doubtful(struct sample canary, struct sample others,
+                         uint32_t tolerance);
+
 /* Events, and the running time of all sandboxes in which they were counted. */
 struct rate {
     uint64_t count;

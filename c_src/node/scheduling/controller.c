@@ -125,6 +125,7 @@ static void tick(struct node *node)
     standing_tick(node);
     worker_table_tick(node);
     hot_workers_tick(node);
+    cordons_tick(node);
 }
 
 static void role_changed(struct node *node)

@@ -7,6 +7,7 @@
 #include "metrics/histogram.h"
 #include "node/calls/handlers.h"
 #include "node/consensus/consensus.h"
+#include "node/scheduling/cordons.h"
 #include "node/scheduling/hot_workers.h"
 #include "node/scheduling/scheduling.h"
 #include "node/scheduling/worker_table.h"
@@ -128,6 +129,7 @@ struct scheduling {
     struct restart_limit restarts;
     struct probation probation;
     struct trials trials;
+    struct cordons cordons;
     uint64_t node_lost_ms;  /* when a node with sandboxes last died */
     struct list drains;     /* struct request: calls that wait for the end */
     struct map drained;     /* struct drained, by id (drained.c) */

@@ -18,6 +18,7 @@
  *   dry_run.c        plans moves without making them
  *   plans.c          carries out such plans, and pauses moves
  *   standing.c       calls about workers: cordon, drain, label
+ *   cordons.c        finds cordons that leave no worker for a failover
  *   restart_limit.c  limits simultaneous restarts */
 #ifndef QUORATE_NODE_SCHEDULING_SCHEDULING_H
 #define QUORATE_NODE_SCHEDULING_SCHEDULING_H

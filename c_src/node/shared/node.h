@@ -97,8 +97,10 @@ struct node {
     int exit_code;
     enum own_worker own_worker;
     uint64_t own_worker_ms; /* when it was said */
+    char own_node[256];     /* the name of that node; "": unknown */
     enum peer_search peer_search;
-    bool awaits_peers; /* that node has neither joined nor bootstrapped */
+    bool awaits_peers;   /* that node has neither joined nor bootstrapped */
+    bool is_beside_lost; /* it is connected to a cluster without a majority */
 
     /* Settings that a small memory has lowered (node/memory/); 0: none. */
     struct {

@@ -12,6 +12,7 @@
 
 enum {
     AGENT_HEAVIEST_SIZE_MAX = 32 * 1024, /* bytes */
+    CERTIFICATE_FILE_SIZE = 224,
     SERVER_EXAMPLES_MAX = 3,
     SERVER_EXAMPLE_SIZE = 224,
     TREE_EXAMPLE_SIZE = 512, /* it also has the remedy */
@@ -38,6 +39,7 @@ enum worker_problem_kind {
     PROBLEM_CHECKPOINTS_FAILING,
     PROBLEM_CHECKPOINTS_INCOMPLETE, /* children are omitted */
     PROBLEM_WORKERS_APART,
+    PROBLEM_LOG_BLOCKED, /* `count`: 1, and the dropped lines */
     /* The `example` of these three is a duration. */
     PROBLEM_SAVES_BEHIND,
     PROBLEM_RESTORES_BEHIND,
@@ -56,6 +58,7 @@ enum server_problem_kind {
     SERVERS_STEPS_IN_TRANSACTIONS,
     SERVERS_HORIZON_AHEAD,
     SERVERS_HUNG,
+    SERVERS_WORK_LATE,
     SERVERS_PROJECTIONS_LAGGING,
     TREES_NOT_CONVERTED,
     TREES_NOT_CARRIED,
@@ -71,6 +74,12 @@ struct server_problem {
     uint64_t count;
     size_t example_count; /* 0: there is no problem */
     char examples[SERVER_EXAMPLES_MAX][TREE_EXAMPLE_SIZE]; /* printable */
+};
+
+/* The certificate of a worker's node that expires first. */
+struct agent_certificate {
+    uint64_t expiry_s;                /* Unix time; 0: none expires soon */
+    char file[CERTIFICATE_FILE_SIZE]; /* printable */
 };
 
 struct agent {
@@ -120,10 +129,11 @@ struct agent {
     struct agent_config config;
     struct bytes releases;  /* its offer (registry/releases.h); owned */
     uint64_t releases_told; /* the revision that it was sent */
-    /* Both as of its last keep-alive. */
+    /* These three as of its last keep-alive. */
+    struct agent_certificate certificate;
     struct worker_problem problems[WORKER_PROBLEM_KINDS];
     struct server_problem servers[SERVER_PROBLEM_KINDS];
-    uint64_t calls; /* by id and to servers, that its node has made */
+    uint64_t calls; /* to sandboxes, that its node has made */
     uint64_t failed_calls;
     struct load_filter load;
     bool has_new_load;     /* since it was passed on */

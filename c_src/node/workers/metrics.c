@@ -52,7 +52,8 @@ METRIC_READ(worker_calls_failed, node->counters.worker_calls_failed)
 
 const struct metric workers_metrics[] = {
     {"quorate_worker_calls_total", METRIC_COUNTER, METRIC_COUNT,
-     "Calls by id and to servers, made by the workers of this member.",
+     "Calls by id, to servers, and to trees by name or pid, made by the "
+     "workers of this member.",
      .read = read_worker_calls},
     {"quorate_worker_calls_failed_total", METRIC_COUNTER, METRIC_COUNT,
      "Those of these calls that returned an error other than not_found or "

@@ -68,6 +68,21 @@ static int read_problem(struct bytes raw, void *problem)
     return 0;
 }
 
+/* Reads {UnixSeconds, File}. Another term is ignored. */
+static int read_certificate(struct bytes raw, void *arg)
+{
+    struct agent_certificate *certificate = arg;
+    struct bytes file;
+    uint64_t expiry_s;
+
+    if (TERM_MATCH_TUPLE(raw, AS_U64(&expiry_s), AS_BINARY(&file)) == 0) {
+        certificate->expiry_s = expiry_s;
+        ascii_copy_printable(certificate->file, sizeof(certificate->file),
+                             file);
+    }
+    return 0;
+}
+
 int problems_read(struct agent *agent, struct bytes body)
 {
     const struct term_key keys[] = {
@@ -78,6 +93,11 @@ int problems_read(struct agent *agent, struct bytes body)
                  &agent->problems[PROBLEM_CHECKPOINTS_INCOMPLETE])},
         {"workers_apart",
          AS_CALL(read_problem, &agent->problems[PROBLEM_WORKERS_APART])},
+        {"certificate", AS_CALL(read_certificate, &agent->certificate)},
+        {"log_blocked",
+         AS_CALL(read_problem, &agent->problems[PROBLEM_LOG_BLOCKED])},
+        {"work_late",
+         AS_CALL(read_servers, &agent->servers[SERVERS_WORK_LATE])},
         {"saves_behind",
          AS_CALL(read_problem, &agent->problems[PROBLEM_SAVES_BEHIND])},
         {"restores_behind",
@@ -119,6 +139,7 @@ int problems_read(struct agent *agent, struct bytes body)
          AS_CALL(read_servers, &agent->servers[SERVERS_PROJECTIONS_LAGGING])},
     };
 
+    agent->certificate.expiry_s = 0;
     for (size_t i = 0; i < WORKER_PROBLEM_KINDS; i++) {
         agent->problems[i].count = 0;
     }

@@ -81,10 +81,10 @@ static void gather(struct pg_lane *lane)
     size_t size = 0;
 
     lane->count = 0;
-    lane->overdue_ms = is_control(first) && first->type != PG_PROBE
-                           ? 0
-                           : first->submitted_ms + SLOW_MS +
-                                 first->size / BYTES_A_MS;
+    lane->overdue_ms =
+        is_control(first) && first->type != PG_PROBE
+            ? 0
+            : first->submitted_ms + SLOW_MS + first->size / BYTES_A_MS;
     for (int i = 0; i < LOOK_AHEAD_MAX && next != &lane->queue &&
                     lane->count < PG_BATCH_JOBS_MAX;
          i++) {

@@ -25,7 +25,7 @@
 new(Message, Address) ->
     case parse(Message) of
         #mail{asker = none} = Cast -> ok = quorate_tree_casts:note(Address), Cast;
-        Mail -> Mail
+        Mail -> ok = quorate_tree_relay_counts:asked(Mail), Mail
     end.
 
 %% @doc `To' gets `{flushed, To}' once the casts among this mail are delivered or lost. A lookup
@@ -39,7 +39,9 @@ flush(To, Mails) ->
     end.
 
 -spec answer(#mail{}, Reply :: term()) -> ok.
-answer(#mail{asker = {call, From}}, Reply) -> quorate_remote:reply(From, Reply);
+answer(#mail{asker = {call, From}} = Mail, Reply) ->
+    ok = quorate_tree_relay_counts:answered(Mail),
+    quorate_remote:reply(From, Reply);
 answer(#mail{asker = {alias, Alias}}, Reply) -> Alias ! {Alias, {ok, Reply}}, ok;
 answer(#mail{asker = {flush, To}}, _) -> To ! {flushed, To}, ok;
 answer(#mail{asker = none}, _) -> ok.
@@ -51,9 +53,11 @@ fail(#mail{action = {save, Stop}} = Mail, Reason, _)
     answer(Mail, ok); % the stopped process was the root
 fail(#mail{asker = {flush, _}} = Mail, _, _) ->
     answer(Mail, ok);
-fail(#mail{asker = {call, From}}, Reason, _) ->
+fail(#mail{asker = {call, From}} = Mail, Reason, _) ->
+    ok = count_failure(Mail, Reason),
     quorate_tree_otp:fail_call(From, exit_reason(Reason));
-fail(#mail{asker = {alias, Alias}}, Reason, _) ->
+fail(#mail{asker = {alias, Alias}} = Mail, Reason, _) ->
+    ok = count_failure(Mail, Reason),
     Alias ! {Alias, {error, Reason}},
     ok;
 fail(#mail{asker = none}, Reason, Id) ->
@@ -131,6 +135,12 @@ call({terminate_child, Pid} = Request) ->
     end;
 call(Request) ->
     {call, Request}.
+
+count_failure(Mail, Reason) ->
+    case is_absent(Reason) of
+        true -> quorate_tree_relay_counts:failed(Mail, not_found);
+        false -> quorate_tree_relay_counts:failed(Mail, Reason)
+    end.
 
 take_monitor(#mail{sender = Sender} = Mail, {Abandoned, Monitors}) ->
     case Monitors of

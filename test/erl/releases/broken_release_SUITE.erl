@@ -23,7 +23,8 @@ all() ->
      beside_earlier_failures, failures_on_another_node_count, other_code_ends_backoffs,
      retry_takes_all, a_crash_is_named, a_tree_is_rolled_back, a_server_is_rolled_back,
      the_rebalancer_avoids_broken_code, a_silent_worker_is_no_evidence,
-     a_skipped_conversion_warns, trees_crash_after_their_start, a_prefix_is_changed].
+     a_skipped_conversion_warns, trees_crash_after_their_start, a_prefix_is_changed,
+     after_start_hangs].
 
 init_per_testcase(Case, Config) -> [{context, quorate_ct:start(Case)} | Config].
 
@@ -165,6 +166,13 @@ trees_crash_after_their_start(Config) ->
     Broken = replace(Config, A, crashing_room, [B]),
     ok = says(75, ["room . with crashes after its start"], wait(Config, Broken, "starts")).
 
+%% A slow callback only delays the command.
+after_start_hangs(Config) ->
+    [A, B] = cluster(Config, ["a", "b"], [{settings, #{rebalance => none}}]),
+    Slow = passes(Config, replace(Config, A, slow_room, [B])),
+    Hanging = replace(Config, Slow, hanging_room, [B]),
+    ok = gives_up(Config, Hanging, "tree room . is still handling its message of after_start").
+
 only_idle_servers_fail(Config) ->
     [A, B] = cluster(Config, ["a", "b"], [{settings, #{rebalance => none}}]),
     Broken = replace(Config, A, broken_cart, [B]),
@@ -275,9 +283,9 @@ modules(edited_room) -> [room(2, "{ok, 100 * N}"), cart(1, "N")];
 modules(new_cart) -> [room(1, "{ok, N}"), cart(2, "N")];
 modules(broken) -> [room(2, "error(N)"), cart(2, "error(N)")];
 modules(broken_room) -> [room(2, "error(N)"), cart(1, "N")];
-modules(crashing_room) ->
-    [{room, "-vsn(1). start_link() -> gen_server:start_link(room, resume, []). "
-            "handle_info(resume, N) -> error(N). "}, cart(1, "N")];
+modules(crashing_room) -> [resuming_room("error(N)"), cart(1, "N")];
+modules(slow_room) -> [resuming_room("timer:sleep(3000)"), cart(1, "N")];
+modules(hanging_room) -> [resuming_room("timer:sleep(infinity)"), cart(1, "N")];
 modules(broken_cart) -> [room(1, "{ok, N}"), cart(2, "error(N)")];
 modules(hanging_cart) -> [room(1, "{ok, N}"), cart(2, "timer:sleep(infinity), N")];
 modules(isolated) -> [room(1, "{ok, N}"), cart(1, ?ISOLATED, "N")];
@@ -288,6 +296,10 @@ room(Vsn, Conversion) ->
     {room, ["-vsn(", integer_to_list(Vsn), "). code_change(_, N, _) -> ", Conversion, ". "
             "start_link() -> gen_server:start_link(room, [], []). "
             "save(N) -> N. restore(N, _) when N =/= poison -> N. "]}.
+
+resuming_room(Body) ->
+    {room, ["-vsn(1). start_link() -> gen_server:start_link(room, resume, []). "
+            "handle_info(resume, N) -> ", Body, ", {noreply, N}. "]}.
 
 cart(Vsn, Conversion) -> cart(Vsn, "", Conversion).
 

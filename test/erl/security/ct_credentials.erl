@@ -4,6 +4,7 @@
 
 -export([step/3, controller/2, relink/2, watch_links/1, await_down/2, start_calls/2, end_calls/1]).
 -export([await_inspected/1, resumes_sessions/2, sign_by_intermediate/2, sign_for_servers_only/2]).
+-export([sign_until/3]).
 
 %% Runs the block of shell commands whose first line begins so, in the suite's directory.
 -spec step(quorate_ct:context(), string(), [{string(), string()}]) -> binary().
@@ -119,6 +120,16 @@ sign_for_servers_only(Dir, Pki) ->
     Own = change_extension(read_certificate(Dir, "cert.pem"), {2, 5, 29, 37},
                            [{1, 3, 6, 1, 5, 5, 7, 3, 1}]),
     write_certificates(filename:join(Dir, "cert.pem"), [{Own, read_key(Pki)}]).
+
+%% Gives a node's certificate another expiry.
+-spec sign_until(file:filename(), file:filename(), UnixSeconds :: integer()) -> ok.
+sign_until(Dir, Pki, Expiry) ->
+    Own = read_certificate(Dir, "cert.pem"),
+    [_, _ | Digits] = [C || C <- calendar:system_time_to_rfc3339(Expiry, [{offset, "Z"}]),
+                            not lists:member(C, "-:T")],
+    Validity = setelement(3, element(6, Own), {utcTime, Digits}),
+    write_certificates(filename:join(Dir, "cert.pem"),
+                       [{setelement(6, Own, Validity), read_key(Pki)}]).
 
 read_key(Pki) ->
     {ok, Pem} = file:read_file(filename:join(Pki, "ca-key.pem")),

@@ -120,8 +120,11 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(single_files_are_missed, fixture_alone,
                                         fixture_close),
-        cmocka_unit_test_setup_teardown(the_file_log_is_rewritten, fixture_alone, fixture_close),
-        cmocka_unit_test_setup_teardown(it_is_not_rewritten_beside_a_missing_segment, fixture_alone, fixture_close),
+        cmocka_unit_test_setup_teardown(the_file_log_is_rewritten,
+                                        fixture_alone, fixture_close),
+        cmocka_unit_test_setup_teardown(
+            it_is_not_rewritten_beside_a_missing_segment, fixture_alone,
+            fixture_close),
         cmocka_unit_test_setup_teardown(
             a_changed_link_and_a_rewritten_identity_are_no_loss, fixture_idle,
             fixture_close),
