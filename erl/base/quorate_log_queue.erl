@@ -27,11 +27,11 @@
 start_link() ->
     gen_server:start_link({local, ?MODULE}, ?MODULE, [], []).
 
--spec log(logger:level(), io:format(), [term()]) -> ok.
+-spec log(logger:level(), string(), [term()]) -> ok.
 log(Level, Format, Args) -> log(Level, Format, Args, #{}).
 
 %% @doc Logs directly while Quorate isn't running.
--spec log(logger:level(), io:format(), [term()], logger:metadata()) -> ok.
+-spec log(logger:level(), string(), [term()], logger:metadata()) -> ok.
 log(Level, Format, Args, Metadata) ->
     case {logger:allow(Level, ?MODULE), whereis(?MODULE), persistent_term:get(?MODULE, none)} of
         {false, _, _} ->
@@ -68,7 +68,7 @@ init([]) ->
 -spec handle_call(term(), gen_server:from(), State) -> {reply, {error, unknown}, State}.
 handle_call(_, _, Counts) -> {reply, {error, unknown}, Counts}.
 
--spec handle_cast({logger:level(), io:format(), [term()], logger:metadata()},
+-spec handle_cast({logger:level(), string(), [term()], logger:metadata()},
                   atomics:atomics_ref()) -> {noreply, atomics:atomics_ref()}.
 handle_cast({Level, Format, Args, Metadata}, Counts) ->
     ok = atomics:put(Counts, ?SINCE, quorate_deadline:now_ms()),
