@@ -185,7 +185,8 @@ workers_reload_and_revoke(Config) ->
     [A, #{node := NameB} = B] = Nodes = [quorate_ct:node(Context, N, Options) || N <- ["v", "w"]],
     [ok = compile_there(Node, Module)
      || Node <- Nodes, Module <- [quorate_credentials, quorate_dist_tls, quorate_certificate,
-                                  quorate_revocations, quorate_cookies, quorate_deadline]],
+                                  quorate_revocations, quorate_cookies, quorate_deadline,
+                                  quorate_log, quorate_log_queue]],
     pong = call(A, net_adm, ping, [NameB]),
     [ok = start_credentials(Node) || Node <- Nodes],
     ?assertEqual(pong, relink(A, B)),
