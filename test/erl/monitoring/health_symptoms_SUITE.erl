@@ -220,7 +220,8 @@ a_pending_takeover_fails_only_ready(Config) ->
 
 %% No false alarms
 
-%% Three nodes take all the calls that they can, and are then replaced as the manual says.
+%% Three nodes take all the calls that they can, and are then replaced as the manual says. The
+%% declared release stays, since another one would need `quorate deploy'.
 full_load_and_a_rolling_deployment(Config) ->
     {Site, [First | _] = Old} = start(Config, ?THREE, []),
     ok = on(First, fun() ->
@@ -236,8 +237,7 @@ full_load_and_a_rolling_deployment(Config) ->
     Replace = fun(#{name := Name} = Node, Nodes) ->
         Others = lists:delete(Node, Nodes),
         ok = ct_site:stop_node(Site, Node, "TERM"),
-        Options = #{prepare => fun() -> ct_shop:install("2", 1) end},
-        New = ct_site:start_node(Site, #{name => Name, options => Options}, Others),
+        New = ct_site:start_node(Site, #{name => Name, options => options([])}, Others),
         true = ct_nodes:await_one([New | Others]),
         [?assertMatch({0, _}, gate(Site, New, For, 90)) || For <- ["tolerance", "starts"]],
         ok = Load(New),
