@@ -228,7 +228,9 @@ name(#{node := Node}) -> atom_to_list(Node).
 
 ask(#{nodes := [Node | _]}, Fun) -> on(Node, Fun).
 
-until_ok(Run, Fun) -> await({undone, Fun}, fun() -> ask(Run, Fun) =:= ok end).
+%% What a worker's certificate doesn't allow has not been done either.
+until_ok(Run, Fun) ->
+    await({undone, Fun}, fun() -> lists:member(ask(Run, Fun), [ok, {error, forbidden}]) end).
 
 command(#{site := Site, nodes := [Node | _]}, Words) ->
     case ct_site:cli(Site, Node, Words) of
