@@ -33,6 +33,7 @@
  *   switchover.c   proves that a promoted standby has lost nothing
  *   watch.c        probes the database, and decides the status
  *   others.c       which other members reach the database
+ *   trouble.c      when any member last had trouble with it
  *   census.c       counts what `store accept` would lose
  *   calls.c        status, migrate and accept */
 #ifndef QUORATE_NODE_POSTGRES_POSTGRES_H
@@ -149,6 +150,10 @@ uint64_t postgres_adoptable(const struct node *node);
  * whether they do, or it has not read the database yet. */
 bool postgres_is_held(const struct node *node);
 bool postgres_may_be_held(const struct node *node);
+
+/* Returns whether it has `postgres_failover`, and can't serve before it has
+ * taken over, or has read in the database that there is nothing to take. */
+bool postgres_awaits_takeover(const struct node *node);
 
 /* Returns whether it is held by a cluster that still writes its heartbeat. */
 bool postgres_awaits_running(const struct node *node);

@@ -6,6 +6,7 @@
  * evidence: sandboxes that sleep prove nothing. */
 #include "api/deployment.h"
 #include "base/mem.h"
+#include "base/numbers.h"
 #include "node/releases/internal.h"
 #include "node/releases/verdict.h"
 
@@ -49,6 +50,12 @@ const char *rollout_caveat(const struct rollout *rollout)
                : "";
 }
 
+const char *rollout_rollback_caveat(const struct rollout *rollout)
+{
+    return rollout != NULL && rollout->evidence.raises_vsn ? RELEASE_STRANDS
+                                                           : "";
+}
+
 void rollouts_reset(struct node *node)
 {
     struct releases_part *part = node->releases;
@@ -77,6 +84,8 @@ static void begin_stage(const struct node *node, struct rollout *rollout,
         rollout->overruled = deployment->overruled;
         rollout->old_most = 0;
         memset(rollout->evidence.failed, 0, sizeof(rollout->evidence.failed));
+        memset(rollout->evidence.crash_loops, 0,
+               sizeof(rollout->evidence.crash_loops));
     }
     rollout->stage = (struct stage){
         .changed_ms = deployment->changed_ms,
@@ -103,6 +112,8 @@ static void add_rollout(struct node *node, const struct deployment *deployment)
     if (i < RELEASE_APPS_MAX &&
         (rollouts[i] = mem_alloc(sizeof(*rollouts[i]))) != NULL) {
         rollouts[i]->number = deployment->number;
+        rollouts[i]->unused_ms = u64_minus(
+            node->now_ms, u64_minus(sys_wall_ms(), deployment->started_ms));
         begin_stage(node, rollouts[i], deployment);
     }
 }
@@ -196,7 +207,10 @@ static bool check_is_worse(const struct evidence *evidence)
 
 void rollout_surveyed(struct rollout *rollout, const struct evidence *evidence)
 {
+    bool raises_vsn = rollout->evidence.raises_vsn; /* outlasts the workers */
+
     rollout->evidence = *evidence;
+    rollout->evidence.raises_vsn |= raises_vsn;
     rollout->evidence_ms = rollout->survey_ms;
     rollout->stage.bad_checks =
         check_is_worse(evidence) ? rollout->stage.bad_checks + 1 : 0;
@@ -401,6 +415,18 @@ static bool is_past_probation(const struct rollout *rollout,
                                rules->healthy_deadline_ms + PROBATION_MS;
 }
 
+/* Returns whether the database may have caused the failures. Its trouble can't
+ * explain those of a release that hadn't run yet. A member doesn't know what
+ * happened before its own start, and assumes the worst. */
+static bool may_be_outage(const struct node *node,
+                          const struct rollout *rollout)
+{
+    uint64_t at_ms = u64_max(node->database_trouble_ms, node->started_ms);
+
+    return rollout->census.in_database > 0 && at_ms > rollout->unused_ms &&
+           node->now_ms < at_ms + OUTAGE_MS;
+}
+
 /* Without an old worker a rollback would leave the sandboxes nowhere to run.
  * Failures that an outage of the database may have caused drop no writes. */
 static void fail(struct node *node, struct rollout *rollout,
@@ -408,8 +434,7 @@ static void fail(struct node *node, struct rollout *rollout,
 {
     if (deployment->rules.auto_revert != 0 && deployment->overruled == 0 &&
         !is_past_probation(rollout, deployment) &&
-        (!deployment->changes_schema ||
-         node->now_ms >= rollout->revert_due_ms) &&
+        (!deployment->changes_schema || !may_be_outage(node, rollout)) &&
         releases_count_workers(&node->machine.registry,
                                bytes_of_string(deployment->app),
                                &deployment->from) > 0) {
@@ -439,20 +464,44 @@ static void judge_restarts(struct node *node, struct rollout *rollout,
     }
 }
 
+/* Too few sandboxes for a verdict may still be too many for a promotion. The
+ * pause waits until the deployment would be healthy, since further failures may
+ * yet roll it back. */
+static void judge_crash_loops(struct node *node, struct rollout *rollout,
+                              const struct deployment *deployment)
+{
+    const uint64_t *loops = rollout->evidence.crash_loops;
+    const struct sample canary = {loops[SIDE_NEW], deployment->sandboxes};
+    const struct sample others = {loops[SIDE_OLD], rollout->old_most};
+    struct reason reason;
+
+    if (rollout->stage.is_healthy &&
+        verdict_is_doubtful(canary, others, deployment->rules.tolerance)) {
+        (void)snprintf(reason.text, sizeof(reason.text),
+                       "crash_loops: %u of %u sandboxes on the new release, %u "
+                       "of %u on the old release",
+                       (unsigned)size_min(canary.failed, canary.size),
+                       (unsigned)canary.size, (unsigned)others.failed,
+                       (unsigned)others.size);
+        rollout->stage.is_healthy = false;
+        propose(node, rollout, STEP_PAUSE, reason.text);
+    }
+}
+
 static void judge(struct node *node, struct rollout *rollout,
                   const struct deployment *deployment)
 {
     /* During an adoption, the census lacks sandboxes that should run. */
     bool is_complete = !node->machine.registry.is_incomplete;
-    bool is_outage = !node->has_database && rollout->census.in_database > 0;
+    bool is_outage = rollout->census.in_database > 0 &&
+                     (!node->has_database || node_has_database_trouble(node));
     struct reason reason;
 
     if (is_complete) {
         follow_health(node, rollout, deployment);
     }
-    /* An outage can't explain the failures of a release that hasn't run. */
-    if (is_outage && mode_may_have_writes(&node->machine, deployment)) {
-        rollout->revert_due_ms = node->now_ms + OUTAGE_MS;
+    if (!mode_may_have_writes(&node->machine, deployment)) {
+        rollout->unused_ms = node->now_ms;
     }
     if (!is_complete || is_outage) {
         /* Sandboxes can't move or start, so the deadlines begin later. */
@@ -477,6 +526,7 @@ static void judge(struct node *node, struct rollout *rollout,
         return;
     }
     judge_restarts(node, rollout, deployment);
+    judge_crash_loops(node, rollout, deployment);
     if (rollout->stage.is_healthy && !deployment->is_paused &&
         deployment->rules.auto_promote != 0) {
         propose(node, rollout,
