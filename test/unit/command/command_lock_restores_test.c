@@ -9,11 +9,27 @@
 
 enum { SOURCE = 77, SELF = 9, OTHER = 8, SOURCE_EPOCH = 500 };
 
+/* Unlike apply(), these allow epochs that are above the index. */
+static int run_same_entry(struct fixture *f, struct command command)
+{
+    f->machine.event_cb = NULL;
+    assert_int_equal(command_validate(&command), 0);
+    assert_ok(command_apply(&f->machine, f->index, &command, &f->result));
+    registry_check(&f->machine.registry);
+    return f->result.rv;
+}
+
+static int run(struct fixture *f, struct command command)
+{
+    f->index++;
+    return run_same_entry(f, command);
+}
+
 static int set_up_version_7(void **state)
 {
     int rv = set_up_version_3(state);
 
-    assert_ok(apply(
+    assert_ok(run(
         *state, (struct command){.type = COMMAND_RAISE, .cluster.version = 7}));
     return rv;
 }
@@ -22,7 +38,7 @@ static int set_up(void **state)
 {
     int rv = set_up_version_7(state);
 
-    assert_ok(apply(
+    assert_ok(run(
         *state, (struct command){.type = COMMAND_RAISE, .cluster.version = 8}));
     return rv;
 }
@@ -70,7 +86,7 @@ static int bring(struct fixture *f, const char *id, bool is_held)
     struct buf options;
     int rv;
 
-    assert_ok(apply(f, step_of(COMMAND_RECEIVE)));
+    assert_ok(run(f, step_of(COMMAND_RECEIVE)));
     put_options(&options, is_held, LOCK_TTL_MS_MAX);
     command.id = text(id);
     command.merge.spec = lock_spec();
@@ -79,7 +95,7 @@ static int bring(struct fixture *f, const char *id, bool is_held)
     command.merge.has_run = 1;
     command.replica_count = 1;
     command.replicas[0] = SELF;
-    rv = apply(f, command);
+    rv = run(f, command);
     buf_close(&options);
     return rv;
 }
@@ -100,7 +116,7 @@ static int restored(struct fixture *f, const char *id)
     command.copy.number =
         registry_restoring(&f->machine.registry, sandbox_of(f, id))->number;
     command.copy.outcome = text("j");
-    return apply(f, command);
+    return run(f, command);
 }
 
 static void only_a_held_lock_outlasts_its_restore(void **state)
@@ -110,18 +126,18 @@ static void only_a_held_lock_outlasts_its_restore(void **state)
     assert_ok(bring(f, "held", true));
     assert_ok(bring(f, "free", false));
     assert_ok(bring(f, "released", true));
-    assert_ok(apply(f, admit_of(3, SOURCE_EPOCH)));
-    assert_ok(apply(f, named(f, COMMAND_UNLOCK, "released")));
-    through_a_snapshot(f, trace_event);
-    assert_err(apply(f, lock_of("free", SELF)), ERR_IN_USE);
-    assert_err(apply(f, lock_of("released", SELF)), ERR_IN_USE);
+    assert_ok(run(f, admit_of(3, SOURCE_EPOCH)));
+    assert_ok(run(f, named(f, COMMAND_UNLOCK, "released")));
+    through_a_snapshot(f, NULL);
+    assert_err(run(f, lock_of("free", SELF)), ERR_IN_USE);
+    assert_err(run(f, lock_of("released", SELF)), ERR_IN_USE);
     assert_ok(restored(f, "held"));
     assert_ok(restored(f, "free"));
     assert_ok(restored(f, "released"));
     assert_true(sandbox_of(f, "held")->epoch > SOURCE_EPOCH);
-    assert_err(apply(f, lock_of("held", SELF)), ERR_IN_USE);
-    assert_ok(apply(f, lock_of("free", SELF)));
-    assert_ok(apply(f, lock_of("released", SELF)));
+    assert_err(run(f, lock_of("held", SELF)), ERR_IN_USE);
+    assert_ok(run(f, lock_of("free", SELF)));
+    assert_ok(run(f, lock_of("released", SELF)));
     assert_int_equal(f->machine.registry.copy_count, 0);
     assert_int_equal(f->machine.registry.unplaced_count, 0);
 }
@@ -133,9 +149,9 @@ static void a_lock_of_the_same_entry_is_fenced(void **state)
     uint64_t epoch;
 
     assert_ok(bring(f, "s", true));
-    assert_ok(apply(f, lock_of("s", SELF)));
+    assert_ok(run(f, lock_of("s", SELF)));
     epoch = f->result.epoch;
-    assert_ok(apply_same_entry(f, admit_of(1, 1)));
+    assert_ok(run_same_entry(f, admit_of(1, 1)));
     assert_true(sandbox_of(f, "s")->epoch > epoch);
     assert_int_equal(registry_lock(&f->machine.registry, text("s"))->ttl_ms,
                      LOCK_TTL_MS_MAX);
@@ -150,7 +166,7 @@ static struct command given_copy(struct fixture *f, const char *id)
     keep.copy.about = text("j");
     keep.replica_count = 1;
     keep.replicas[0] = SELF;
-    assert_ok(apply(f, keep));
+    assert_ok(run(f, keep));
     return (struct command){
         .type = COMMAND_RESTORE,
         .id = text(id),
@@ -163,29 +179,29 @@ static void each_restore_has_its_own_epoch(void **state)
     struct command first;
     struct command second;
 
-    assert_ok(apply(f, lock_of("s", SELF)));
+    assert_ok(run(f, lock_of("s", SELF)));
     first = given_copy(f, "s");
     second = given_copy(f, "s");
-    assert_err(apply(f, first), ERR_IN_USE);
-    assert_ok(apply(f, named(f, COMMAND_UNLOCK, "s")));
-    assert_ok(apply(f, first));
-    assert_err(apply_same_entry(f, second), ERR_BUSY);
-    assert_ok(apply(f, second));
+    assert_err(run(f, first), ERR_IN_USE);
+    assert_ok(run(f, named(f, COMMAND_UNLOCK, "s")));
+    assert_ok(run(f, first));
+    assert_err(run_same_entry(f, second), ERR_BUSY);
+    assert_ok(run(f, second));
     assert_int_equal(sandbox_of(f, "s")->epoch, f->index);
     /* Its copy may be unreadable, so a restore doesn't prevent a deletion. */
-    assert_ok(apply(f, stop_of("s")));
+    assert_ok(run(f, stop_of("s")));
 }
 
 /* --- Recoveries ----------------------------------------------------------- */
 
 static uint64_t recover(struct fixture *f)
 {
-    assert_ok(apply(f, (struct command){.type = COMMAND_RECOVER,
-                                        .recovery.member = SELF,
-                                        .recovery.jump = COMMAND_EPOCH_JUMP,
-                                        .recovery.cluster = 1,
-                                        .replica_count = 1,
-                                        .replicas = {SELF}}));
+    assert_ok(run(f, (struct command){.type = COMMAND_RECOVER,
+                                      .recovery.member = SELF,
+                                      .recovery.jump = COMMAND_EPOCH_JUMP,
+                                      .recovery.cluster = 1,
+                                      .replica_count = 1,
+                                      .replicas = {SELF}}));
     return f->machine.held_epoch;
 }
 
@@ -195,30 +211,30 @@ static void a_recovery_ends_and_pauses_locks(void **state)
     struct command resume = {.type = COMMAND_RESUME};
     uint64_t before;
 
-    assert_ok(apply(f, lock_of("held", SELF)));
-    assert_ok(apply(f, lock_of("lost", OTHER)));
-    assert_ok(apply(f, lock_of("lost asleep", OTHER)));
-    assert_ok(apply(f, named(f, COMMAND_UNLOCK, "lost asleep")));
+    assert_ok(run(f, lock_of("held", SELF)));
+    assert_ok(run(f, lock_of("lost", OTHER)));
+    assert_ok(run(f, lock_of("lost asleep", OTHER)));
+    assert_ok(run(f, named(f, COMMAND_UNLOCK, "lost asleep")));
     assert_ok(bring(f, "arriving", true));
-    assert_ok(apply(f, admit_of(1, 1)));
+    assert_ok(run(f, admit_of(1, 1)));
     before = sandbox_of(f, "arriving")->epoch;
     resume.epoch = recover(f);
     assert_int_equal(sandbox_of(f, "held")->status, SANDBOX_SLEEPING);
     assert_true(lost_state_is_recorded(sandbox_of(f, "lost")));
     assert_true(lost_state_is_recorded(sandbox_of(f, "lost asleep")));
-    assert_ok(apply(f, resume));
+    assert_ok(run(f, resume));
     assert_true(sandbox_of(f, "arriving")->epoch > before + COMMAND_EPOCH_JUMP);
     assert_ok(restored(f, "arriving"));
-    through_a_snapshot(f, trace_event);
-    assert_err(apply(f, lock_of("held", SELF)), ERR_CLOSED);
-    assert_err(apply(f, lock_of("new", SELF)), ERR_CLOSED);
+    through_a_snapshot(f, NULL);
+    assert_err(run(f, lock_of("held", SELF)), ERR_CLOSED);
+    assert_err(run(f, lock_of("new", SELF)), ERR_CLOSED);
     resume.type = COMMAND_RESUME_LOCKS;
-    assert_ok(apply(f, resume));
-    assert_ok(apply(f, lock_of("held", SELF)));
-    assert_ok(apply(f, lock_of("arriving", SELF)));
+    assert_ok(run(f, resume));
+    assert_ok(run(f, lock_of("held", SELF)));
+    assert_ok(run(f, lock_of("arriving", SELF)));
     /* The end of one pause doesn't end the next. */
     (void)recover(f);
-    assert_err(apply(f, resume), ERR_STALE_EPOCH);
+    assert_err(run(f, resume), ERR_STALE_EPOCH);
 }
 
 /* --- Cluster version 7 ---------------------------------------------------- */
@@ -240,7 +256,7 @@ static void version_7_takes_no_lock(void **state)
     buf_init(&encoded, BACKUP_RECORD_SIZE_MAX);
     backup_record_encode(&encoded, &record);
     import.backup.record = buf_bytes(&encoded);
-    assert_err(apply(f, import), ERR_UNSUPPORTED);
+    assert_err(run(f, import), ERR_UNSUPPORTED);
     assert_err(bring(f, "s", true), ERR_UNSUPPORTED);
     (void)recover(f);
     assert_int_equal(f->machine.locks_paused_epoch, 0);
