@@ -412,6 +412,8 @@ obstacle(limit) ->
 obstacle(state_lost) ->
     "states of this cluster are lost, and would start empty there; `quorate backup create` lists "
     "them. Restore them, or accept their loss (docs/operations/recovery.md)";
+obstacle(locks_refused) ->
+    "that cluster can't keep the states of locks; upgrade it to cluster version 8";
 obstacle(config_too_large) ->
     "the configurations of both clusters together exceed the limit; delete keys";
 obstacle({policies_refused, too_many_policies}) ->
