@@ -172,27 +172,32 @@ audited(T, A) ->
 %% The only member gets back older files of states.
 a_lost_state_is_a_finding(Config) ->
     {T, [#{dir := Dir} = A], _} = cluster(Config, 1, ["--evict", "false"]),
-    Id = <<"billing">>,
+    Ids = [<<"billing">>, <<"report">>],
     Files = [filename:join(Dir, Name) || Name <- ["state.mdb", "state.journal"]],
     Repository = filename:join(?config(priv_dir, Config), "repository"),
     Earlier = while_stopped(T, A, fun() -> [{File, file:read_file(File)} || File <- Files] end),
-    _ = use(T, A, Id),
+    _ = [use(T, A, Id) || Id <- Ids],
     {0, _, _} = cli(T, A, ["backup", "create", Repository]),
     [ok, ok] = while_stopped(T, A, fun() ->
         [file:write_file(File, Bytes) || {File, {ok, Bytes}} <- Earlier]
     end),
-    ?awaitMatch({error, state_lost}, ask(T, A, {quorum_manager, acquire_lock}, [Id])),
-    ?awaitMatch(#{locks_failed := 1, locks_held := 0, sandboxes_failed := 0}, status(T, A)),
-    ?assertMatch([#{id := Id, status := failed, reason := state_lost}],
-                 ask(T, A, {quorum_manager, locks}, [])),
-    [#{command := Command}] = ?awaitMatch([_], findings(T, A, locks_failed)),
-    has(Command, "^quorate backup restore '.*repository' --sandbox 'billing'$"),
+    Acquire = fun(Id) -> ask(T, A, {quorum_manager, acquire_lock}, [Id]) end,
+    _ = [?awaitMatch({error, state_lost}, Acquire(Id)) || Id <- Ids],
+    ?awaitMatch(#{locks_failed := 2, locks_held := 0, sandboxes_failed := 0}, status(T, A)),
+    ?assertEqual(Ids, [Id || #{id := Id, status := failed, reason := state_lost}
+                                 <- ask(T, A, {quorum_manager, locks}, [])]),
+    ?awaitMatch([_], findings(T, A, locks_failed)),
     ?assertEqual([], findings(T, A, sandboxes_failed)),
+
     Delete = ct_evicting:remedy(T, A, locks_failed, "lock delete"),
-    ?assertMatch({0, _, _}, Delete(#{"ID" => "billing"})),
-    ?awaitMatch([], findings(T, A, locks_failed)),
-    {ok, Lock} = ask(T, A, {quorum_manager, acquire_lock}, [Id]),
-    ?assertNot(is_map_key(state, Lock)).
+    ?assertMatch({0, _, _}, Delete(#{"ID" => "report"})),
+    ?assertMatch({ok, Lock} when not is_map_key(state, Lock), Acquire(<<"report">>)),
+    [#{command := Command}] = findings(T, A, locks_failed),
+    has(Command, "^quorate backup restore '.*repository' --sandbox 'billing'$"),
+    Restore = ct_evicting:remedy(T, A, locks_failed, "backup restore"),
+    ?assertMatch({0, _, _}, Restore(#{"URL" => Repository, "ID" => "billing"})),
+    ?awaitMatch({ok, #{state := saved}}, Acquire(<<"billing">>)),
+    ?awaitMatch([], findings(T, A, locks_failed)).
 
 findings(T, A, Name) ->
     #{findings := All} = ask(T, A, {health_checker, perform_health_check}, []),
