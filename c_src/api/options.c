@@ -85,6 +85,18 @@ static int read_prefix(struct bytes raw, void *arg)
                : TERM_MATCH(raw, AS_ID(&request->prefix, request->text[0]));
 }
 
+static int read_sleep_after(struct bytes raw, void *arg)
+{
+    struct api_request *request = arg;
+    uint64_t ms; /* read later from `options` */
+
+    return TERM_MATCH(
+        raw, IS_ATOM_OR(
+                 "infinity",
+                 AS_NOTED(&request->sleeps,
+                          AS_U64_IN(&ms, API_SLEEP_AFTER_MS_MIN, UINT32_MAX))));
+}
+
 /* The option `placement` is kept with the others; here it is only checked. */
 static int read_placement(struct bytes raw, struct api_request *request,
                           struct buf *reason)
@@ -230,11 +242,7 @@ static int read_options(struct bytes raw, struct api_request *request,
         {IF(RESTARTS, "restarts"), AS_CALL(check_map, NULL)},
         {IF(BUDGET, "budget"), AS_ARGUMENT(arguments_budget)},
         {IF(ISOLATION, "isolation"), AS_ARGUMENT(arguments_policy)},
-        {IF(SLEEP_AFTER, "sleep_after"),
-         IS_ATOM_OR(
-             "infinity",
-             AS_NOTED(&request->sleeps,
-                      AS_U64_IN(&number, API_SLEEP_AFTER_MS_MIN, UINT32_MAX)))},
+        {IF(SLEEP_AFTER, "sleep_after"), AS_CALL(read_sleep_after, request)},
         {IF(LIMIT, "limit"), AS_U32_IN(&request->limit, 1, API_LIMIT_MAX)},
         {IF(AFTER, "after"), AS_ARGUMENT(read_after)},
         {IF(PREFIX, "prefix"), AS_CALL(read_prefix, request)},
