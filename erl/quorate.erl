@@ -264,7 +264,8 @@ version() -> read(quorate, version, []).
 %% members, members_up, members_outdated, failure_tolerance, workers, workers_refused, workers_hung,
 %% workers_killed, store => ok or no_space or io or corrupt, pacing => active or idle or disabled or
 %% unsupported_lmdb or unsupported_file_system, sandboxes, sandboxes_failed, sandboxes_sleeping,
-%% sandboxes_evicted, provisional, conflict_copies, names, clusters_apart, states, states_complete,
+%% sandboxes_evicted, locks, locks_held, locks_failed, locks_evicted,
+%% provisional, conflict_copies, names, clusters_apart, states, states_complete,
 %% states_moving, states_waiting, states_unreachable, states_copied, entries, uptime_ms,
 %% memory_bytes, memory_limit_bytes, snapshot_log_size, sleeping_max, moving, moves_forbidden,
 %% rebalancing_paused_s, consistency => linearizable or local, links => #{up, accepted,

@@ -199,8 +199,8 @@ casts_outlast_a_slow_terminate(Config) -> on(?config(bare, Config), fun() ->
     ct_trees:result(Moving),
     Sent = call(sender, stop_counting),
     ?awaitMatch(Sent, length(call(receiver, notes))),
-    ?assertEqual([], logged("no longer wait")),
     ?assertEqual(lists:seq(1, Sent), call(receiver, notes)),
+    ?assertEqual([], logged("no longer wait")),
     [ok = quorate:stop_sandbox(id(Id)) || Id <- [sender, receiver]]
 end).
 
