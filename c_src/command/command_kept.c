@@ -8,6 +8,7 @@
  *   SEARCHED  the member has reported all such states that it had at EPOCH
  *   ADOPT     the items are ids as blocks
  *   ERASE     the same */
+#include "base/ensure.h"
 #include "base/err.h"
 #include "base/fields.h"
 #include "command/apply.h"
@@ -118,6 +119,7 @@ int apply_specify(struct apply *apply, struct sandbox values,
     struct sandbox *old = registry_sandbox(registry, values.id);
     int rv;
 
+    ensure(old != NULL);
     if (old->next != NULL) {
         return ERR_BUSY;
     }
