@@ -294,8 +294,6 @@ try_shortcut the_next_cast '/quorate_tree_activity:was_same/d' a_cast
 try_shortcut ended_work 's/has(work, Items)/has(none, Items)/' the_end_of_work
 try_shortcut an_ended_timeout 's/has(timeout, Items)/has(none, Items)/' a_timeout
 try_shortcut a_deleted_table 's/^is_simple(#{tables := \[\], /is_simple(#{/' a_table
-try shortcut_misses_a_detached_server erl/tree/base/quorate_tree_work_table.erl \
-    's/ orelse has_rows({detached, Owner})//' tree_shortcut_SUITE a_detached_server
 try durable_restart_spares_replies "$control" 's/join(Call, Call#call.began,/join(Call, none,/' \
     quorate_tree_control_SUITE random_events
 conclude

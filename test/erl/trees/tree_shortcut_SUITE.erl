@@ -278,12 +278,10 @@ on_node(Config, Fun) ->
 
 create() -> create(fun() -> 0 end).
 
-create(Init) -> create(Init, #{}).
-
-%% By default, only calls save after the first state.
-create(Init, Options) ->
+%% After the first state, only calls save.
+create(Init) ->
     ok = persistent_term:put(?MODULE, Init),
-    Pid = ct_trees:create({?MODULE, start_link, []}, Options#{tree => #{durable => true}}),
+    Pid = ct_trees:create({?MODULE, start_link, []}, #{tree => #{durable => true}}),
     ?awaitMatch({ok, _, _}, quorate:recover_state(tree)),
     Pid.
 
@@ -304,15 +302,17 @@ take_a_timer(Ms) ->
     change(fun() -> is_integer(erlang:read_timer(Timer)) andalso receive ring -> true end end)
         orelse take_a_timer(2 * Ms).
 
+%% A periodic checkpoint would save it too, so this counts the requests for a checkpoint.
 saves_a_cast(Before) ->
-    Wrapper = create(fun() -> 0 end, #{checkpoint => #{}}),
+    Wrapper = create(),
     settle(),
     Before(),
     settle(),
-    Began = erlang:monotonic_time(millisecond),
+    Changed = {quorate_checkpoint_scheduler, changed, 1},
+    1 = erlang:trace_pattern(Changed, true, [call_count]),
     ok = gen_server:cast(Wrapper, {set, 2}),
-    ?awaitMatch(#{state := 2}, body()),
-    ?assertWithin(20000, erlang:monotonic_time(millisecond) - Began). % before a periodic checkpoint
+    ?awaitMatch(true, erlang:trace_info(Changed, call_count) =/= {call_count, 0}),
+    1 = erlang:trace_pattern(Changed, false, [call_count]).
 
 entry() -> map_get(root, element(3, ct_waits:stored())).
 
