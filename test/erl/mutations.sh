@@ -83,6 +83,11 @@ try doubt_ignored erl/cluster/quorate_merge_call.erl 's/repeat(merge_once, /repe
 try gate_ignores_a_silent_worker erl/sandbox/quorate_start_review.erl \
     's/Silent -> #{silent => Silent}/_ -> conclude(Own, Reports)/' \
     broken_release_SUITE a_silent_worker_is_no_evidence
+try cordons_are_no_risk c_src/node/scheduling/cordons.c 's/cordons->risk = risk;/(void)risk;/' \
+    health_symptoms_SUITE forgotten_cordons
+try late_answers_succeed erl/tree/names/quorate_tree_relay_counts.erl \
+    's/^result(#caller{}) -> .*/result(#caller{}) -> {ok, answered}./' \
+    health_symptoms_SUITE calls_by_name_time_out
 
 # Writes and graceful stops. The random sequences of the property test have to find each of these.
 try number_after_reading erl/sandbox/quorate_checkpoint_scheduler.erl \
@@ -283,6 +288,8 @@ try_shortcut monitors '/andalso monitors() =:=/d' a_monitor_that_has_fired
 try_shortcut a_fired_timer 's/is_running\/1, maps:to_list(Waits)/is_running\/1, []/' a_timer_that_has_fired
 try_shortcut a_tick '/andalso quorate_deadline:now_ms() </d' a_tick
 try_shortcut new_work '/andalso not quorate_tree_work_table:has_started/d' a_spawned_process
+try shortcut_misses_a_detached_server erl/tree/base/quorate_tree_work_table.erl \
+    's/ orelse has_rows({detached, Owner})//' tree_shortcut_SUITE a_detached_server
 try_shortcut a_new_table '/andalso quorate_table_index:owned/d' a_table
 try_shortcut a_given_table '/andalso not quorate_table_index:is_owner/d' a_table_of_the_wrapper
 try_shortcut mail 's/^        andalso has_no_mail()/        andalso true/' mail

@@ -216,7 +216,7 @@ bad_arguments(Config) ->
     [M | _] = ?config(members, Config),
     [?assertEqual({Args, {error, {badarg, What}}}, {Args, ask(Config, M, Args)})
      || {Args, What} <- [{[{erlang, node}], mfa}, {[{erlang, node, [a | b]}], mfa},
-                         {[{erlang, "node", []}], mfa}, {[fun erlang:node/0], mfa},
+                         {[{erlang, "node", []}], mfa}, {[not_work], mfa},
                          {[{erlang, size, [binary:copy(<<0>>, 66000)]}], mfa},
                          {[{erlang, node, []}, #{required => 0}], required},
                          {[{erlang, node, []}, #{node => "w"}], node},
@@ -261,7 +261,7 @@ by_the_application(Config) ->
                  Execute([{erlang, node, []}, #{node => nobody@nowhere}])),
     [?assertEqual({error, {badarg, What}}, Execute(Args))
      || {Args, What} <- [{[not_work], mfa}, {[{erlang, node, [a | b]}], mfa},
-                         {[fun(_) -> x end], mfa}, {[{erlang, node, []}, 7], options},
+                         {[fun(_) -> x end], mfa}, {[{erlang, node, []}, seven], options},
                          {[{erlang, node, []}, #{node => "w"}], node},
                          {[{erlang, node, []}, #{timeout => 0}], timeout},
                          {[{erlang, node, []}, #{colour => 1}], {unknown_option, colour}}]],

@@ -170,11 +170,14 @@ a_spawned_process(Config) -> on_node(Config, fun() ->
     ?assertEqual([work], waits())
 end).
 
-%% It is only a hint, so the reading shows that the call was no shortcut.
+%% It is only a hint, so the reading shows that the call was no shortcut. `gen_server:start/4' would
+%% also show in the trace, by its monitor, so this leaves the acknowledgement to another process.
 a_detached_server(Config) -> on_node(Config, fun() ->
     create(),
     settle(),
-    Start = fun() -> {ok, _} = gen_server:start({local, detached}, ct_plant, 0, []), ok end,
+    Starter = spawn(fun() -> ok end),
+    Args = [gen_server, Starter, self, {local, detached}, ct_plant, 0, []],
+    Start = fun() -> _ = proc_lib:spawn(gen, init_it, Args), ok end,
     ?assertNotEqual(0, encodings(Start))
 end).
 
