@@ -159,6 +159,8 @@ static void add_lease(struct node *node, const struct command_event *event,
     const struct worker *worker = event->worker;
     const struct worker_local *local = worker->user_data;
 
+    record->type = event->type == EVENT_LEASE_GRANTED ? JOURNAL_LEASE_GRANTED
+                                                      : JOURNAL_LEASE_ENDED;
     record->worker = worker->name;
     record->run = run_of(worker);
     record->worker_clock = worker->renewed_clock;
@@ -222,8 +224,6 @@ static void recorder_event(struct node *node, const struct command_event *event)
     switch (event->type) {
     case EVENT_LEASE_GRANTED:
     case EVENT_LEASE_ENDED:
-        record.type = event->type == EVENT_LEASE_GRANTED ? JOURNAL_LEASE_GRANTED
-                                                         : JOURNAL_LEASE_ENDED;
         add_lease(node, event, &record);
         return;
     case EVENT_CLAIMED:

@@ -65,7 +65,8 @@ static bool lacks_quorum(const struct node *node)
     return !consensus_has_quorum(node) &&
            node->now_ms >=
                u64_max(node->locks->quorum_seen_ms, node->started_ms) +
-                   ELECTIONS_WAITED * node->settings->election_timeout_ms;
+                   (uint64_t)ELECTIONS_WAITED *
+                       node->settings->election_timeout_ms;
 }
 
 /* Wakes the calls whose nodes have disconnected, which would stay for an hour.
