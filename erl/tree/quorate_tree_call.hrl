@@ -8,7 +8,7 @@
          caller :: pid()}).
 
 -record(call,
-        {from :: gen_server:from(),
+        {from :: {Caller :: pid(), Tag :: term()}, % the tag is `none' if nobody awaits a reply
          %% `root' is a plain call to the sandbox, whose reply is passed on as it is.
          request :: quorate_tree_client:request() | {root, term()} | checkpoint,
          is_saved = false :: boolean(),

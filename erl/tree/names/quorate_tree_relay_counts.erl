@@ -22,6 +22,8 @@
 -define(SLOW_MS, 20).
 -define(LOOKED_AT_A_MS, 10).
 
+-dialyzer({no_opaque, is_call/1}).
+
 -spec asked(#mail{}) -> ok.
 asked(#mail{sender = Sender} = Mail) ->
     case {is_call(Mail), callers()} of

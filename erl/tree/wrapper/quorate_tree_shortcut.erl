@@ -15,7 +15,7 @@
 -include("../quorate_tree.hrl").
 
 %% The throw spares `sys' a copy of the state.
--dialyzer({no_return, send/2}).
+-dialyzer({nowarn_function, send/2}).
 
 -type request() :: {?MODULE, Timer :: reference()}.
 -type answer() :: same | {changed, quorate_tree_process:reading()} | unknown | {missed, [atom()]}.
