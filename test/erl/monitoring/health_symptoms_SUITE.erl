@@ -54,13 +54,15 @@ forgotten_cordons(Config) ->
     ok = needs_uncordon(Site, B, A),
     {0, _} = cli(Site, A, ["worker", "label", name(A)]),
     ?assertMatch({0, _}, gate(Site, B, "tolerance", 60)),
+    %% A drained node hands the leadership over, and two of them may hand it to each other.
+    Warnings = fun() -> warnings(Site, A) -- [leader_changes] end,
     {0, _} = cli(Site, A, ["worker", "drain", name(B)]),
     ok = refuses(Site, C, "tolerance", ["if ", name(C), " stops.*uncordon [ab]@"]),
     ?assertMatch({0, _}, gate(Site, C, "replicas", 60)),
-    ?awaitMatch([cordon_blocks_failover], warnings(Site, A)),
+    ?awaitMatch([cordon_blocks_failover], Warnings()),
     {0, _} = cli(Site, A, ["worker", "uncordon", name(B)]),
     ?assertMatch({0, _}, gate(Site, C, "tolerance", 60)),
-    ?awaitMatch([], warnings(Site, A)).
+    ?awaitMatch([], Warnings()).
 
 %% Each room would fit on the other open worker, but not all of them.
 a_cordon_holds_the_needed_capacity(Config) ->
