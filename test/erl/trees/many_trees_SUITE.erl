@@ -111,9 +111,15 @@ end).
 
 gives_up_its_turn(Spec, Send) ->
     ct_trees:create(Spec, #{tree => #{durable => true}, checkpoint => #{interval => 50}}),
+    %% A saver that is past its snapshot would need no new turn, so only a later one may meet this.
+    ok = sys:suspend(quorate_save_throttle),
+    {ok, Sandbox, _} = quorate_node_table:sandbox(<<"tree">>),
+    _ = sys:get_state(Sandbox),
+    ?awaitMatch([], savers()),
     Wait = ct_trees:barrier(),
     Caller = ct_trees:async(fun() -> quorate:Send({tree, slow}, fun(N) -> Wait(), N + 1 end) end),
     Server = ct_trees:reached(),
+    ok = sys:resume(quorate_save_throttle),
     Saver = quorate_ct:await(turn_given_up, fun saver_without_a_turn/0),
     ok = sys:suspend(quorate_save_throttle),
     Server ! go,
@@ -125,13 +131,16 @@ gives_up_its_turn(Spec, Send) ->
 
 %% The throttle monitors whoever has a turn, or waits for it.
 saver_without_a_turn() ->
-    Savers = [Pid || Pid <- processes(),
-                     {_, {quorate_idleness, save, 3}} <- [process_info(Pid, initial_call)]],
+    Savers = savers(),
     {_, Holders} = process_info(whereis(quorate_save_throttle), monitors),
     case {lists:filter(fun erlang:is_process_alive/1, Savers), Holders} of
         {[Saver], []} -> {true, Saver};
         _ -> false
     end.
+
+savers() ->
+    [Pid || Pid <- processes(),
+            {_, {quorate_idleness, save, 3}} <- [process_info(Pid, initial_call)]].
 
 stored_states() ->
     {ok, Entries} = quorate_tree:decode(ct_waits:stored()),
