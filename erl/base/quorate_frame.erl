@@ -36,7 +36,7 @@
                  | {outbox, outbox_request()}
                  | {time, quorate_clock:kind(), UnixMs :: integer()}
                  | {tree, changed | crashed | call_failed | root_exited | message_set_aside
-                          | blocked | {code_change_skipped, binary()}
+                          | blocked | {code_change_skipped | init_skipped, binary()}
                           | {has_work | cannot_save | starts_slowly, boolean()}
                           | {binary(), binary(), binary(), quorate_node_table:wake()}}
                  | {had_outage, quorate:epoch()} | {loading, boolean()}
@@ -155,6 +155,7 @@ is_message({tree, {NotCarried, SetAside, LeftOut, Wake}}, _) ->
         andalso (Wake =:= never orelse Wake =:= awake
                  orelse is_integer(Wake) andalso Wake > 0 andalso Wake < 1 bsl 62);
 is_message({tree, {code_change_skipped, Text}}, _) -> ?IS_NAME(Text);
+is_message({tree, {init_skipped, Text}}, _) -> ?IS_NAME(Text);
 is_message({tree, {has_work, HasWork}}, _) -> is_boolean(HasWork);
 is_message({tree, {cannot_save, IsFailing}}, _) -> is_boolean(IsFailing);
 is_message({tree, {starts_slowly, IsSlow}}, _) -> is_boolean(IsSlow);

@@ -5,12 +5,17 @@
 -module(quorate_tree_config).
 
 -export([check/1, configure/1, read/0, rules/0, configure_carry/1, carry/0]).
+-export([is_call_grace/1, configure_call_grace/1, call_grace/0]).
 
 -export_type([rules/0, field/0]).
 
 -type rules() :: #{ModuleOrChildId :: term() => atom() | {from_init, [field()]}}.
 %% The keys of maps and keyword lists, and the positions in tuples, that lead to a value.
 -type field() :: [term(), ...].
+
+-define(GRACE_MS, 5000).
+%% It is the only limit on a call that hangs.
+-define(GRACE_MAX_MS, 3600000).
 
 -spec check(term()) -> {ok, rules()} | {error, string()}.
 check(Given) ->
@@ -53,6 +58,22 @@ carry() ->
     case application:get_env(quorate, tree_carry) of
         {ok, What} when What =:= all; What =:= state -> What;
         _ -> persistent_term:get({?MODULE, carry}, all)
+    end.
+
+-spec is_call_grace(term()) -> boolean().
+is_call_grace(Ms) -> is_integer(Ms) andalso Ms >= ?GRACE_MS andalso Ms =< ?GRACE_MAX_MS.
+
+-spec configure_call_grace(pos_integer() | default) -> ok.
+configure_call_grace(default) -> configure_call_grace(?GRACE_MS);
+configure_call_grace(Ms) -> persistent_term:put({?MODULE, call_grace}, Ms).
+
+%% @doc Returns the setting `tree_call_grace', which is read like the rules.
+-spec call_grace() -> pos_integer().
+call_grace() ->
+    Ms = application:get_env(quorate, tree_call_grace, none),
+    case is_call_grace(Ms) of
+        true -> Ms;
+        false -> persistent_term:get({?MODULE, call_grace}, ?GRACE_MS)
     end.
 
 %% Internals

@@ -49,6 +49,7 @@
 %%   limits       #{Name => #{concurrency, rate, per_tenant}} for jobs (quorate_limit)
 %%   tree_rules   rules for the children of all trees (quorate_tree_config)
 %%   tree_carry   all, or state for the behavior of 0.9.0 (quorate_tree_carry)
+%%   tree_call_grace  how long a saved call may outlast its timeout before its tree rolls back
 %%   time_zone_database  a Calendar.TimeZoneDatabase for cron timers; by default Elixir's
 %%   local_keys   true: in tests, any process may take a key of a tree (quorate_tree_local_keys)
 %%   lookups      memory: names are looked up on this node where that is possible;
@@ -66,7 +67,7 @@
 -define(OF_NODE, [autostart, members, daemon_path, tls, settings, adopt_after, peers, peers_timeout,
                   cluster, capacity, max_load, lookups, ownership_journal, limits, bootstrap_wait,
                   stop_timeout, isolation, releases, time_zone_database, tree_rules, tree_carry,
-                  local_keys]).
+                  tree_call_grace, local_keys]).
 -define(OF_BOTH, [member, name, join, data_dir, listen, cookie_file, postgres_durability,
                   cluster_size, found, on_stop, await_replicas, zone, vote, postgres_url,
                   state_store, expected_nodes, postgres_failover]).
@@ -98,6 +99,7 @@
                     lookups := quorate_lookup:where(), stop_timeout => pos_integer(),
                     zone => binary(), time_zone_database => module(), local_keys => boolean(),
                     tree_rules => quorate_tree_config:rules(), tree_carry => all | state,
+                    tree_call_grace => pos_integer(),
                     bootstrap_wait => non_neg_integer(), cookie_file => file:filename_all(),
                     releases => quorate_release:settings(), peers => quorate_peers:settings(),
                     limits => #{quorate_limit:name() => quorate_limit:limit()},
@@ -131,7 +133,7 @@ check(Settings, Node, Defaults) ->
         Waiting = lists:foldl(fun maps:merge/2, Member,
                               [bootstrap_wait(Known), stop_timeout(Known, Defaults),
                                cookie_file(Known), zone(Known, Defaults), limits(Known),
-                               local_keys(Known),
+                               local_keys(Known), tree_call_grace(Known),
                                time_zone_database(Known), tree_rules(Known), tree_carry(Known),
                                isolation(Known), releases(Known), peers(Known, Member, Defaults)]),
         {ok, Waiting#{capacity => capacity(maps:get(capacity, Known, #{})), journal => Journal,
@@ -173,6 +175,15 @@ tree_carry(#{tree_carry := What}) when What =/= all, What =/= state ->
     invalid("tree_carry is all or state, not ~0tp", [What]);
 tree_carry(Known) ->
     maps:with([tree_carry], Known).
+
+tree_call_grace(#{tree_call_grace := Ms}) ->
+    case quorate_tree_config:is_call_grace(Ms) of
+        true -> #{tree_call_grace => Ms};
+        false -> invalid("tree_call_grace is a number of milliseconds from 5000 to 3600000, "
+                         "not ~0tp", [Ms])
+    end;
+tree_call_grace(_) ->
+    #{}.
 
 local_keys(#{local_keys := IsOn}) when is_boolean(IsOn) ->
     case IsOn andalso quorate_mode:is_release() of

@@ -122,6 +122,7 @@ init(Parent, #{start := Start} = Child, #{isolation := Policy} = Options, Contex
     {Store, Server} = quorate_isolated_store:new(Child, Context),
     Order = Server#{child => Child, tree_rules => quorate_tree_config:rules(),
                     tree_carry => quorate_tree_config:carry(),
+                    tree_call_grace => quorate_tree_config:call_grace(),
                     context => maps:with([id, epoch, state, version, written_by, timers_held,
                                           origin], Context),
                     options => inner_options(Options), code => quorate_isolated_vm:code(Vm),

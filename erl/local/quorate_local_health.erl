@@ -16,7 +16,8 @@ report() ->
     Notes = [note(Name, Id, Text) || Name <- [trees_not_carried, tree_states_set_aside,
                                               tree_parts_left_out, checkpoints_lose_state,
                                               code_change_skipped, states_not_starting,
-                                              trees_not_durable, sandboxes_starting],
+                                              trees_not_durable, sandboxes_starting,
+                                              tree_init_skipped, boot_starts_failing],
                                      {Id, Text} <- element(2, maps:get(Name, Summary, {0, []}))],
     #{verdict => ok, member => local, findings => [], more => 0, notes => Notes}.
 
@@ -47,6 +48,17 @@ texts(trees_not_durable) ->
       action => <<"It keeps its stored options, so a crash can undo answered calls.">>,
       advice => <<"Call `Quorate.change_sandbox(id, tree: [durable: true])` for each existing "
                   "tree.">>};
+texts(tree_init_skipped) ->
+    #{meaning => <<"`Quorate.Tree.restoring?/0` was true for a child that then got no "
+                   "saved state.">>,
+      action => <<"The child runs without what its `init` has skipped.">>,
+      advice => <<"Go back to the child's earlier id, or do that work with "
+                  "`Quorate.Tree.run/3`.">>};
+texts(boot_starts_failing) ->
+    #{meaning => <<"A `Quorate.Starter` has not yet started its sandbox.">>,
+      action => <<"It tries again every 2 s.">>,
+      advice => <<"If the reason is `no_quorum`, start the other nodes. Otherwise the log "
+                  "of the worker has the error.">>};
 texts(trees_not_carried) ->
     #{meaning => <<"A child of a tree has a state that can't be saved.">>,
       action => <<"After a restart the child returns with an earlier state, or fresh.">>,

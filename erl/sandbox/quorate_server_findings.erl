@@ -19,14 +19,14 @@
 -callback report(quorate:id(), kind(), binary() | earlier) -> ok.
 -callback clear(quorate:id(), kind()) -> ok.
 
--type kind() :: tree | set_aside | left_out | skipped | lossy | not_durable
+-type kind() :: tree | set_aside | left_out | skipped | lossy | not_durable | init_skipped
               | timer | load | work | held | projection | replaced | horizon | hung | hung_job
               | transaction | late | waiting
               | start. % kept by quorate_start_failures
 %% Where the check of each table continues.
 -type positions() :: #{kind() => quorate:id()} | resting.
 
--define(KINDS, [tree, set_aside, left_out, skipped, lossy, not_durable,
+-define(KINDS, [tree, set_aside, left_out, skipped, lossy, not_durable, init_skipped,
                 timer, load, work, held, projection, replaced, horizon, hung, hung_job,
                 transaction, late, waiting]).
 -define(ENTRIES_MAX, 10000).
@@ -40,7 +40,7 @@
 -spec new() -> ok.
 new() ->
     _ = [ets:new(table(Kind), [named_table, public, ordered_set]) || Kind <- ?KINDS],
-    ok.
+    quorate_boot_failures:new().
 
 -spec start_link() -> gen_server:start_ret().
 start_link() ->
@@ -103,6 +103,7 @@ summary() ->
                                        {tree_states_set_aside, set_aside},
                                        {tree_parts_left_out, left_out},
                                        {code_change_skipped, skipped},
+                                       {tree_init_skipped, init_skipped},
                                        {checkpoints_lose_state, lossy},
                                        {trees_not_durable, not_durable},
                                        {request_horizon_ahead, horizon},
@@ -110,7 +111,8 @@ summary() ->
                                        {work_late, late},
                                        {jobs_hung, hung_job}, {steps_in_transactions, transaction}],
                        {First, _} <- [ets:select(table(Kind), Examples, ?EXAMPLES)]]
-                   ++ maps:to_list(quorate_start_failures:summary())).
+                   ++ maps:to_list(quorate_start_failures:summary())
+                   ++ maps:to_list(quorate_boot_failures:summary())).
 
 -spec init([]) -> {ok, positions()}.
 init([]) ->
@@ -138,6 +140,7 @@ table(tree) -> quorate_trees_not_carried;
 table(set_aside) -> quorate_tree_states_set_aside;
 table(left_out) -> quorate_tree_parts_left_out;
 table(skipped) -> quorate_code_change_skipped;
+table(init_skipped) -> quorate_tree_init_skipped;
 table(lossy) -> quorate_checkpoints_lose_state;
 table(not_durable) -> quorate_trees_not_durable;
 table(timer) -> quorate_timers_failing;

@@ -672,6 +672,17 @@
           "Once all nodes run 0.11 or later, call "                            \
           "`Quorate.change_sandbox(id, tree: [durable: true])` for each "      \
           "existing tree.")                                                    \
+    CHECK(tree_init_skipped, MEMBER, NOTE, 0,                                  \
+          "`Quorate.Tree.restoring?/0` was true for a child that then got "    \
+          "no saved state.",                                                   \
+          "The child runs without what its `init` has skipped.",               \
+          "Go back to the child's earlier id, or do that work with "           \
+          "`Quorate.Tree.run/3`.")                                             \
+    CHECK(boot_starts_failing, MEMBER, NOTE, 0,                                \
+          "A `Quorate.Starter` has not yet started its sandbox.",              \
+          "It tries again every 2 s.",                                         \
+          "If the reason is `no_quorum`, start the other nodes. Otherwise "    \
+          "the log of the worker has the error.")                              \
     CHECK(checkpoints_lose_state, MEMBER, NOTE, 0,                             \
           "A sandbox has state that its checkpoints don't save or don't "      \
           "restore.",                                                          \

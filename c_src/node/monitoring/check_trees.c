@@ -65,6 +65,17 @@ void check_trees_not_durable(const struct node *node, struct findings *findings)
     add_trees(node, findings, TREES_NOT_DURABLE);
 }
 
+void check_tree_init_skipped(const struct node *node, struct findings *findings)
+{
+    add_trees(node, findings, TREES_INIT_SKIPPED);
+}
+
+void check_boot_starts_failing(const struct node *node,
+                               struct findings *findings)
+{
+    add_trees(node, findings, BOOT_STARTS_FAILING);
+}
+
 void check_checkpoints_lose_state(const struct node *node,
                                   struct findings *findings)
 {

@@ -65,6 +65,8 @@ enum server_problem_kind {
     TREES_SET_ASIDE,
     TREES_LEFT_OUT,
     TREES_NOT_DURABLE,
+    TREES_INIT_SKIPPED,
+    BOOT_STARTS_FAILING,
     TREES_LOSING_STATE, /* plain sandboxes that need that option */
     SERVER_PROBLEM_KINDS,
 };

@@ -83,6 +83,30 @@ static int read_certificate(struct bytes raw, void *arg)
     return 0;
 }
 
+static int read_problems_of_trees(struct agent *agent, struct bytes body)
+{
+    const struct term_key keys[] = {
+        {"code_change_skipped",
+         AS_CALL(read_trees, &agent->servers[TREES_NOT_CONVERTED])},
+        {"trees_not_carried",
+         AS_CALL(read_trees, &agent->servers[TREES_NOT_CARRIED])},
+        {"tree_states_set_aside",
+         AS_CALL(read_trees, &agent->servers[TREES_SET_ASIDE])},
+        {"tree_parts_left_out",
+         AS_CALL(read_trees, &agent->servers[TREES_LEFT_OUT])},
+        {"trees_not_durable",
+         AS_CALL(read_trees, &agent->servers[TREES_NOT_DURABLE])},
+        {"checkpoints_lose_state",
+         AS_CALL(read_trees, &agent->servers[TREES_LOSING_STATE])},
+        {"tree_init_skipped",
+         AS_CALL(read_trees, &agent->servers[TREES_INIT_SKIPPED])},
+        {"boot_starts_failing",
+         AS_CALL(read_trees, &agent->servers[BOOT_STARTS_FAILING])},
+    };
+
+    return TERM_MATCH(body, AS_MAP(keys));
+}
+
 int problems_read(struct agent *agent, struct bytes body)
 {
     const struct term_key keys[] = {
@@ -119,18 +143,6 @@ int problems_read(struct agent *agent, struct bytes body)
         {"work_replaced",
          AS_CALL(read_servers, &agent->servers[SERVERS_WORK_REPLACED])},
         {"servers_hung", AS_CALL(read_servers, &agent->servers[SERVERS_HUNG])},
-        {"code_change_skipped",
-         AS_CALL(read_trees, &agent->servers[TREES_NOT_CONVERTED])},
-        {"trees_not_carried",
-         AS_CALL(read_trees, &agent->servers[TREES_NOT_CARRIED])},
-        {"tree_states_set_aside",
-         AS_CALL(read_trees, &agent->servers[TREES_SET_ASIDE])},
-        {"tree_parts_left_out",
-         AS_CALL(read_trees, &agent->servers[TREES_LEFT_OUT])},
-        {"trees_not_durable",
-         AS_CALL(read_trees, &agent->servers[TREES_NOT_DURABLE])},
-        {"checkpoints_lose_state",
-         AS_CALL(read_trees, &agent->servers[TREES_LOSING_STATE])},
         {"jobs_hung",
          AS_CALL(read_servers, &agent->servers[SERVERS_JOBS_HUNG])},
         {"steps_in_transactions",
@@ -138,6 +150,7 @@ int problems_read(struct agent *agent, struct bytes body)
         {"projections_lagging",
          AS_CALL(read_servers, &agent->servers[SERVERS_PROJECTIONS_LAGGING])},
     };
+    int rv;
 
     agent->certificate.expiry_s = 0;
     for (size_t i = 0; i < WORKER_PROBLEM_KINDS; i++) {
@@ -146,5 +159,6 @@ int problems_read(struct agent *agent, struct bytes body)
     for (size_t i = 0; i < SERVER_PROBLEM_KINDS; i++) {
         agent->servers[i].example_count = 0;
     }
-    return TERM_MATCH(body, AS_MAP(keys));
+    rv = TERM_MATCH(body, AS_MAP(keys));
+    return rv == 0 ? read_problems_of_trees(agent, body) : rv;
 }

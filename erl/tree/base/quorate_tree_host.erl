@@ -14,7 +14,7 @@
 -type host() :: {worker | inside, quorate:id()} | none.
 -type event() :: crashed | call_failed | root_exited | {code_change_skipped, binary()}
                | changed | blocked | message_set_aside | {has_work | cannot_save, boolean()}
-               | {starts_slowly, boolean()}
+               | {starts_slowly, boolean()} | {init_skipped, binary()}
                | quorate_tree_report:summary().
 
 -spec new(quorate:id()) -> host().
@@ -97,6 +97,8 @@ note(Id, call_failed) ->
     quorate_deployment_table:count(Id, failed_calls);
 note(Id, {code_change_skipped, Text}) ->
     finding(Id, skipped, Text);
+note(Id, {init_skipped, Text}) ->
+    finding(Id, init_skipped, Text);
 note(Id, {has_work, HasWork}) ->
     quorate_node_table:put_flag(Id, has_work, HasWork);
 note(Id, changed) ->
@@ -171,6 +173,10 @@ finding(Id, Kind, Given) ->
 log(skipped, Name, Text) ->
     logger:notice("quorate: in tree ~ts, ~ts, so its adapter has to convert the state",
                   [Name, Text]);
+log(init_skipped, Name, Text) ->
+    logger:error("quorate: in tree ~ts, ~ts, so its init has skipped work. Has the child's id "
+                 "changed? Go back to that id, or do the skipped work with Quorate.Tree.run/3",
+                 [Name, Text]);
 log(tree, Name, Text) ->
     logger:warning("quorate: tree ~ts can't be carried whole: ~ts", [Name, Text]);
 log(left_out, Name, Text) ->

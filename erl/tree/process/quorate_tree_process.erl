@@ -5,7 +5,7 @@
 -module(quorate_tree_process).
 
 -export([ask/2, send/3, await/2, await/3, first/3, list/2, read/3, add_timeouts/3]).
--export([after_start/1, create_tables/1, put_back/3]).
+-export([after_start/1, restoring/0, create_tables/1, put_back/3]).
 
 -export_type([first/0, reading/0, table_key/0, answer/0, job/0]).
 
@@ -106,6 +106,9 @@ add_timeouts({Timeouts, _}, First, Reading) ->
 after_start(Message) ->
     Attach = fun(Wrapper) -> attach(self(), Wrapper) end,
     quorate_tree_after_start:request(Message, {get(?KEY) =/= undefined, Attach}).
+
+-spec restoring() -> boolean().
+restoring() -> get(?KEY) =:= undefined andalso quorate_tree_restoring:ask().
 
 %% Jobs
 

@@ -156,9 +156,10 @@ event({job, Outcome}, Now, #control{phase = {reading, Kind, Done}} = State) ->
     job_ended(Kind, Outcome, Now, State#control{phase = group(0, Done), must_retry = true});
 event({written, Outcome}, _, State) ->
     written(Outcome, State);
-event({suspend, From}, _, #control{mode = Mode} = State) ->
+event({suspend, From}, Now, #control{mode = Mode} = State) ->
     case Mode of
-        running -> State#control{mode = {draining, [From]}};
+        running -> change_calls(fun(Call) -> quorate_tree_request:cut_grace(Call, Now) end, Now,
+                                State#control{mode = {draining, [From]}});
         {draining, Others} -> State#control{mode = {draining, [From | Others]}};
         {suspended, _} -> emit({acknowledge, From}, State)
     end;
@@ -169,10 +170,8 @@ event(resume, _, #control{phase = {reading, final, []}} = State) ->
     end_drain(running, State#control{phase = {reading, resumed, []}});
 event(resume, _, State) ->
     end_drain(running, State);
-event({abandoned, Id}, Now, #control{waiting = Waiting, active = Active} = State) ->
-    Abandon = fun(Call) -> quorate_tree_request:abandon(Id, Now, Call) end,
-    State#control{waiting = lists:map(Abandon, Waiting), wake_at = Now,
-                  active = maps:map(fun(_, Call) -> Abandon(Call) end, Active)};
+event({abandoned, Id}, Now, State) ->
+    change_calls(fun(Call) -> quorate_tree_request:abandon(Id, Now, Call) end, Now, State);
 event(deadline, _, State) ->
     State;
 event({ending, Reason, Outcome}, _, #control{tree = {down, _}} = State) ->
@@ -489,6 +488,11 @@ reply_all(Calls, Result, State) ->
 
 wake(At, #control{wake_at = Before} = State) when At < Before -> State#control{wake_at = At};
 wake(_, State) -> State.
+
+%% Their deadlines may have changed.
+change_calls(Change, Now, #control{waiting = Waiting, active = Active} = State) ->
+    State#control{waiting = lists:map(Change, Waiting), wake_at = Now,
+                  active = maps:map(fun(_, Call) -> Change(Call) end, Active)}.
 
 wait(Call, #control{waiting = Waiting} = State) ->
     State#control{waiting = quorate_tree_request:insert(Call, Waiting)}.

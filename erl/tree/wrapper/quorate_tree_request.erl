@@ -5,14 +5,12 @@
 -module(quorate_tree_request).
 
 -export([kind/1, of_kind/2, is_for_a_child/1, insert/2, is_behind/2]).
--export([latest/1, running_until/2, defer/2, abandon/3, drain/2]).
+-export([latest/1, running_until/2, defer/2, abandon/3, cut_grace/2, drain/2]).
 
 -include("../quorate_tree_call.hrl").
 
 -type time() :: quorate_deadline:deadline().
 
-%% A saved call that outlasts its caller's timeout may still end, which saves a rollback.
--define(GRACE_MS, 5000).
 %% For a deferred reply whose caller has an unknown timeout.
 -define(DEFERRED_MS, 3600000).
 %% The reply to a plain call that isn't saved counts as work for this long, as in extend/2.
@@ -60,7 +58,7 @@ latest(Calls) -> lists:max([Until || #call{until = Until} <- Calls]).
 %% rollback.
 -spec running_until(#call{}, Now :: time()) -> time().
 running_until(#call{request = {run, _}, ms = Ms}, Now) -> Now + Ms;
-running_until(#call{is_saved = true, until = Until}, _) -> Until + ?GRACE_MS;
+running_until(#call{is_saved = true, until = Until, grace = Grace}, _) -> Until + Grace;
 running_until(#call{until = Until}, _) -> Until.
 
 %% @doc Notes that the callback has returned without a reply.
@@ -77,11 +75,18 @@ defer(Call, Now) ->
 abandon(Id, Now, #call{relayed = #relayed{id = Id}, until = Until} = Call) ->
     Limit = case Call#call.process of
                 undefined -> Now;
-                _ -> Now + ?GRACE_MS
+                _ -> Now + Call#call.grace
             end,
     Call#call{until = min(Limit, Until), is_abandoned = true};
 abandon(_, _, Call) ->
     Call.
+
+%% @doc A handover doesn't wait for the longer grace, as a supervisor doesn't wait for a busy child.
+-spec cut_grace(#call{}, Now :: time()) -> #call{}.
+cut_grace(#call{process = undefined} = Call, _) ->
+    Call#call{grace = ?GRACE_MS};
+cut_grace(#call{until = Until, grace = Grace} = Call, Now) ->
+    Call#call{until = min(Until, max(Until - Grace, Now) + ?GRACE_MS), grace = ?GRACE_MS}.
 
 %% @doc Limits the time for which a handover waits for a call.
 -spec drain(#call{}, Now :: time()) -> #call{}.

@@ -282,13 +282,20 @@ notice({hook_failed, Why}, Wrapper) ->
 
 %% Internals: effects
 
-step(Event, Wrapper) -> step(Event, quorate_deadline:now_ms(), queue:new(), Wrapper).
+step(Event, Wrapper) -> step(with_grace(Event), quorate_deadline:now_ms(), queue:new(), Wrapper).
 
 %% The effects of an answer follow those that were decided before it. Those may be the
 %% deliveries of thousands of waiting casts, so they must not be copied for each.
 step(Event, Now, Earlier, #wrapper{control = Before} = Wrapper) ->
     {Control, New} = quorate_tree_control:step(Event, Now, Before),
     carry_out(lists:foldl(fun queue:in/2, Earlier, New), Now, Wrapper#wrapper{control = Control}).
+
+%% A function of `run' is killed at its timeout.
+with_grace({request, #call{is_saved = true, request = Request} = Call})
+  when element(1, Request) =/= run ->
+    {request, Call#call{grace = quorate_tree_config:call_grace()}};
+with_grace(Event) ->
+    Event.
 
 carry_out(Effects, Now, Wrapper) ->
     case queue:out(Effects) of

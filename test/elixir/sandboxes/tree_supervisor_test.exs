@@ -20,6 +20,7 @@ defmodule Quorate.TreeSupervisorTest do
 
     def init("banned"), do: {:stop, :banned}
     def init("ignored"), do: :ignore
+    def init("asks"), do: {:ok, Process.put(:"$answer", Quorate.Tree.restoring?()) || 0}
     def init(_key), do: Process.flag(:trap_exit, true) || {:ok, 0}
 
     def handle_call(:add, _from, count), do: {:reply, count + 1, count + 1}
@@ -36,6 +37,18 @@ defmodule Quorate.TreeSupervisorTest do
     on_exit(fn -> Application.delete_env(:quorate, :local_keys) end)
     assert DynamicSupervisor.child_ids(Rooms) == []
     :ok
+  end
+
+  test "a room that starts at boot knows when it is restored" do
+    room = [supervisor: Rooms, child: {Room, "asks"}, tree: [durable: true]]
+    start_supervised!({Quorate.Starter, room})
+    started? = fn _ -> Process.sleep(10) && Registry.lookup(Names, "asks") != [] end
+    assert Enum.find(1..3000, started?)
+    answer = fn -> Room.run("asks", fn -> Process.get(:"$answer") end) end
+    refute answer.()
+    assert Room.run("asks", :add) == 1
+    sleep!(Rooms, "asks")
+    assert answer.()
   end
 
   test "starts, lookups and listings give the same pid" do

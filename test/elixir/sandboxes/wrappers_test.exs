@@ -4,6 +4,7 @@ defmodule Quorate.WrappersTest do
   use ExUnit.Case, async: false
 
   doctest Quorate.Registry
+  doctest Quorate.Starter
   doctest Quorate.Supervisor
 
   defmodule Plain do

@@ -9,7 +9,6 @@
 -compile([export_all, nowarn_export_all]).
 
 -define(EVENTS, 300).
--define(GRACE_MS, 5000).
 -define(CHILDREN, [permanent, temporary, linked]).
 
 all() -> [random_events].

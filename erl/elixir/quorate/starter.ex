@@ -1,0 +1,44 @@
+# SPDX-License-Identifier: Apache-2.0
+defmodule Quorate.Starter do
+  @moduledoc """
+  Starts a sandbox while your application boots.
+
+      children = [
+        {Quorate.Starter, id: "scores", child: Scores, tree: [durable: true]},
+        {Quorate.Starter, supervisor: Game.Rooms, child: {Game.Room, "lobby"}}
+      ]
+
+  At the first boot of a cluster there is no majority yet, so `Quorate.ensure_sandbox/3` returns
+  `{:error, :no_quorum}`. This child returns at once, and repeats the call until it succeeds. Then it
+  exits. Meanwhile health notes `boot_starts_failing`. Every node may have the same child.
+  """
+
+  @doc """
+  With `:id` the child calls `Quorate.ensure_sandbox/3`. With `:supervisor` it calls
+  `Quorate.Supervisor.start_child/3`, so it belongs after that supervisor. Further options go to
+  that call.
+
+      iex> Quorate.Starter.child_spec(id: "scores")
+      ** (ArgumentError) Quorate.Starter needs :child, and either :id or :supervisor
+  """
+  @spec child_spec(keyword()) :: Supervisor.child_spec()
+  def child_spec(arguments) do
+    {what, options} = Map.split(Map.new(arguments), [:id, :supervisor, :child])
+
+    case what do
+      %{id: id, child: child} when map_size(what) == 2 ->
+        spec(id, {Quorate, :ensure_sandbox, [id, child, options]})
+
+      %{supervisor: supervisor, child: child} when map_size(what) == 2 ->
+        spec({supervisor, child}, {Quorate.Supervisor, :start_child, [supervisor, child, options]})
+
+      _ ->
+        raise ArgumentError, "Quorate.Starter needs :child, and either :id or :supervisor"
+    end
+  end
+
+  defp spec(name, call) do
+    start = {:quorate_starter, :start_link, [name, call]}
+    %{id: {__MODULE__, name}, start: start, restart: :transient}
+  end
+end
