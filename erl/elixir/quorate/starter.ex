@@ -30,7 +30,10 @@ defmodule Quorate.Starter do
         spec(id, {Quorate, :ensure_sandbox, [id, child, options]})
 
       %{supervisor: supervisor, child: child} when map_size(what) == 2 ->
-        spec({supervisor, child}, {Quorate.Supervisor, :start_child, [supervisor, child, options]})
+        spec(
+          {supervisor, child},
+          {Quorate.Supervisor, :start_child, [supervisor, child, options]}
+        )
 
       _ ->
         raise ArgumentError, "Quorate.Starter needs :child, and either :id or :supervisor"

@@ -27,7 +27,8 @@ the_first_boot_of_a_cluster(Config) ->
     [First, _, _] = Nodes = [begin
         Node = ct_nodes:start(?config(context, Config), Name, [{cluster_size, 3}]),
         ok = on(Node, fun() -> boot(Children) end),
-        ?awaitMatch(#{boot_starts_failing := {2, _}}, on(Node, fun quorate_boot_failures:summary/0)),
+        ?awaitMatch(#{boot_starts_failing := {2, _}},
+                    quorate_ct:call(Node, quorate_boot_failures, summary, [])),
         Node
     end || Name <- ["a", "b", "c"]],
     ok = ct_nodes:connect(Nodes),
