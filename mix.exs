@@ -175,7 +175,7 @@ defmodule Quorate.MixProject do
       Sandboxes: [
         Quorate,
         Quorate.Registry,
-        Quorate.Starter,
+        Quorate.Ensure,
         Quorate.Supervisor,
         Quorate.Tree,
         Quorate.Tree.Registry

@@ -1,83 +1,86 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% @doc Starts a sandbox while an application boots.
-%%
-%% ```
-%%   Scores = #{id => "scores", child => {scores, start_link, []},
-%%              options => #{tree => #{durable => true}}},
-%%   Lobby = #{supervisor => rooms, child => #{start => {room, start_link, [lobby]}}},
-%%   {ok, {#{}, [quorate_starter:child_spec(Scores), quorate_starter:child_spec(Lobby)]}}.
-%% '''
-%%
-%% At the first boot of a cluster there is no majority yet, so {@link quorate:ensure_sandbox/3}
-%% returns `no_quorum'. This child returns at once, and repeats the call until it succeeds. Then it
-%% exits. Meanwhile health notes `boot_starts_failing'. Every node may have the same child.
--module(quorate_starter).
-
--export([child_spec/1, start_link/2]).
-
--export_type([what/0]).
-
--type what() :: #{id := quorate:any_id(), child := quorate:spec(), options => map()}
-              | #{supervisor := atom(), child := supervisor:child_spec() | map(), options => map()}.
-
--define(PAUSE_MS, 200).
--define(PAUSE_MAX_MS, 2000).
--define(NAME_MAX, 255).
-
-%% @doc With `id' the child calls {@link quorate:ensure_sandbox/3}. With `supervisor' it calls
-%% {@link quorate_supervisor:start_child/3}, so it belongs after that supervisor.
--spec child_spec(what()) -> supervisor:child_spec().
-child_spec(#{id := Id, child := Child} = What) ->
-    child_spec(Id, {quorate, ensure_sandbox, [Id, Child, maps:get(options, What, #{})]});
-child_spec(#{supervisor := Supervisor, child := Child} = What) ->
-    Arguments = [Supervisor, Child, maps:get(options, What, #{})],
-    child_spec({Supervisor, Child}, {quorate_supervisor, start_child, Arguments}).
-
 %% @private
--spec start_link(Name :: term(), {module(), atom(), [term()]}) -> {ok, pid()}.
-start_link(Name, Call) ->
-    {ok, proc_lib:spawn_link(fun() -> attempt(text(Name), Call, ?PAUSE_MS, []) end)}.
+%% @doc Starts the member when a node gets its name after the application has started. Until then
+%% the node is idle, or in local mode. Local mode stays if it has sandboxes or names.
+-module(quorate_starter).
+-behaviour(gen_server).
+
+-export([start_link/1]).
+-export([init/1, handle_call/3, handle_cast/2, handle_info/2, terminate/2]).
+
+-type children() :: #{member := supervisor:child_spec(), local := supervisor:child_spec() | none}.
+%% Both have the id `quorate_sup'. `local' runs under the caller, unless it is `none'.
+
+-spec start_link(children()) -> gen_server:start_ret().
+start_link(Children) ->
+    gen_server:start_link({local, ?MODULE}, ?MODULE, {self(), Children}, []).
+
+-spec init({pid(), children()}) -> {ok, {pid(), children()}}.
+init(State) ->
+    _ = process_flag(trap_exit, true),
+    ok = net_kernel:monitor_nodes(true),
+    ok = quorate_mode:expect_name(true),
+    self() ! {nodeup, node()}, % It may have got its name just now.
+    {ok, State}.
+
+-spec handle_call(term(), gen_server:from(), State) -> {reply, ok, State | done}.
+handle_call(_, _, State) ->
+    {reply, ok, start_if_named(State)}.
+
+-spec handle_cast(term(), State) -> {noreply, State}.
+handle_cast(_, State) ->
+    {noreply, State}.
+
+-spec handle_info(term(), State) -> {noreply, State | done}.
+handle_info(_, State) ->
+    {noreply, start_if_named(State)}.
+
+-spec terminate(term(), term()) -> ok.
+terminate(_, _) ->
+    quorate_mode:expect_name(false).
 
 %% Internals
 
-child_spec(Name, Call) ->
-    #{id => {?MODULE, Name}, start => {?MODULE, start_link, [Name, Call]}, restart => transient}.
+start_if_named({Supervisor, Children} = State) ->
+    case is_alive() of
+        true ->
+            ok = quorate_mode:put_obstacle(none),
+            ok = start(Supervisor, Children),
+            ok = net_kernel:monitor_nodes(false),
+            ok = quorate_mode:expect_name(false),
+            done;
+        false ->
+            State
+    end;
+start_if_named(done) ->
+    done.
 
-attempt(Name, Call, Pause, Logged) ->
-    case outcome(Call) of
-        ok ->
-            ok;
-        {error, Reason} ->
-            Kind = quorate_reason:kind(Reason),
-            ok = quorate_boot_failures:put(Name, Kind),
-            _ = lists:member(Kind, Logged) orelse log(Name, Reason),
-            timer:sleep(Pause),
-            attempt(Name, Call, min(2 * Pause, ?PAUSE_MAX_MS), lists:usort([Kind | Logged]))
-    end.
-
-outcome({Module, Function, Arguments}) ->
-    try apply(Module, Function, Arguments) of
+start(Supervisor, #{member := Member, local := none}) ->
+    case supervisor:start_child(Supervisor, Member) of
         {ok, _} -> ok;
-        ignore -> ok;
-        {error, {already_started, _}} -> ok;
-        {error, already_present} -> ok;
-        {error, Reason} -> {error, Reason}
-    catch
-        Class:Reason:Stack -> {error, {exception, Class, Reason, Stack}}
+        {error, Reason} -> failed(Reason, "Quorate stays idle")
+    end;
+start(Supervisor, #{member := Member, local := Local}) ->
+    case quorate_local:retire() of
+        ok ->
+            ok = supervisor:terminate_child(Supervisor, quorate_sup),
+            ok = supervisor:delete_child(Supervisor, quorate_sup),
+            case supervisor:start_child(Supervisor, Member) of
+                {ok, _} ->
+                    ok;
+                {error, Reason} ->
+                    {ok, _} = supervisor:start_child(Supervisor, Local),
+                    failed(Reason, "it stays in local mode")
+            end;
+        {in_use, Dir} ->
+            logger:warning("quorate: this node has the name ~ts now, but stays in local mode, "
+                           "because it has local sandboxes or names (in ~ts); for a cluster, give "
+                           "the node its name at startup", [node(), Dir])
     end.
 
-%% An atom, such as `no_quorum', is a state of the cluster that is usual at a boot.
-log(Name, Reason) ->
-    logger:log(case is_atom(Reason) of true -> notice; false -> warning end,
-               "quorate: the start of ~ts at boot has failed, and is repeated: ~ts",
-               [Name, quorate_log:text(Reason)]).
-
-%% The arguments of a child may be the user's data.
-text({Supervisor, _}) -> text(<<"a child of ", (quorate_log:text(Supervisor))/binary>>);
-text(Id) when is_atom(Id) -> text(atom_to_binary(Id));
-text(Id) ->
-    Text = case io_lib:char_list(Id) of
-               true -> unicode:characters_to_binary(Id);
-               false -> quorate_log:text(Id)
-           end,
-    quorate_untrusted:text(Text, ?NAME_MAX).
+failed({[First | _] = Text, _Child}, Consequence) when is_integer(First) ->
+    logger:error("quorate: the member of ~ts did not start, so ~ts: ~ts",
+                 [node(), Consequence, Text]);
+failed(Reason, Consequence) ->
+    Text = io_lib:format("~0tP", [quorate_redact:term(Reason), 30]),
+    failed({lists:flatten(Text), none}, Consequence).

@@ -55,7 +55,7 @@ texts(tree_init_skipped) ->
       advice => <<"Go back to the child's earlier id, or do that work with "
                   "`Quorate.Tree.run/3`.">>};
 texts(boot_starts_failing) ->
-    #{meaning => <<"A `Quorate.Starter` has not yet started its sandbox.">>,
+    #{meaning => <<"A `Quorate.Ensure` has not yet started its sandbox.">>,
       action => <<"It tries again every 2 s.">>,
       advice => <<"If the reason is `no_quorum`, start the other nodes. Otherwise the log "
                   "of the worker has the error.">>};

@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc The processes of quorate_starter on this node whose last attempt has failed, for the note
+%% @doc The processes of quorate_ensure on this node whose last attempt has failed, for the note
 %% `boot_starts_failing'. A row counts until its process has exited.
 -module(quorate_boot_failures).
 

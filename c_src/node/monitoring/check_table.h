@@ -679,7 +679,7 @@
           "Go back to the child's earlier id, or do that work with "           \
           "`Quorate.Tree.run/3`.")                                             \
     CHECK(boot_starts_failing, MEMBER, NOTE, 0,                                \
-          "A `Quorate.Starter` has not yet started its sandbox.",              \
+          "A `Quorate.Ensure` has not yet started its sandbox.",               \
           "It tries again every 2 s.",                                         \
           "If the reason is `no_quorum`, start the other nodes. Otherwise "    \
           "the log of the worker has the error.")                              \

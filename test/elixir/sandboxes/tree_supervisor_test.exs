@@ -41,7 +41,7 @@ defmodule Quorate.TreeSupervisorTest do
 
   test "a room that starts at boot knows when it is restored" do
     room = [supervisor: Rooms, child: {Room, "asks"}, tree: [durable: true]]
-    start_supervised!({Quorate.Starter, room})
+    start_supervised!({Quorate.Ensure, room})
     started? = fn _ -> Process.sleep(10) && Registry.lookup(Names, "asks") != [] end
     assert Enum.find(1..3000, started?)
     answer = fn -> Room.run("asks", fn -> Process.get(:"$answer") end) end

@@ -4,7 +4,7 @@ defmodule Quorate.WrappersTest do
   use ExUnit.Case, async: false
 
   doctest Quorate.Registry
-  doctest Quorate.Starter
+  doctest Quorate.Ensure
   doctest Quorate.Supervisor
 
   defmodule Plain do

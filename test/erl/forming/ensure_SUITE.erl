@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% Sandboxes that an application starts while it boots.
--module(starter_SUITE).
+-module(ensure_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
 -include("quorate_test.hrl").
@@ -12,7 +12,7 @@ suite() -> [{timetrap, {seconds, 120}}].
 
 all() -> [the_first_boot_of_a_cluster, a_failing_start_is_noted, a_note_in_local_mode].
 
-init_per_testcase(_, Config) -> [{context, quorate_ct:start(starter)} | Config].
+init_per_testcase(_, Config) -> [{context, quorate_ct:start(ensure)} | Config].
 
 end_per_testcase(_, Config) -> quorate_ct:stop(?config(context, Config), ?config(priv_dir, Config)).
 
@@ -20,10 +20,10 @@ the_first_boot_of_a_cluster(Config) ->
     Tree = #{tree => #{durable => true}},
     Rooms = Tree#{name => rooms, registry => quorate_tree, prefix => "room:"},
     Hall = #{start => {?MODULE, start_room, [hall]}},
-    Children = [quorate_starter:child_spec(#{id => "scores", child => {ct_plant, start_link, [0]},
-                                             options => Tree}),
+    Children = [quorate_ensure:child_spec(#{id => "scores", child => {ct_plant, start_link, [0]},
+                                            options => Tree}),
                 #{id => rooms, start => {quorate_supervisor, start_link, [Rooms]}},
-                quorate_starter:child_spec(#{supervisor => rooms, child => Hall})],
+                quorate_ensure:child_spec(#{supervisor => rooms, child => Hall})],
     [First, _, _] = Nodes = [begin
         Node = ct_nodes:start(?config(context, Config), Name, [{cluster_size, 3}]),
         ok = on(Node, fun() -> boot(Children) end),
@@ -43,7 +43,7 @@ a_note_in_local_mode(Config) -> is_noted([{member, local}], Config).
 
 is_noted(Settings, Config) -> on(ct_nodes:start(?config(context, Config), "a", Settings), fun() ->
     Bad = #{id => 7, child => {ct_plant, start_link, [0]}, options => #{tree => maybe_not}},
-    #{id := Id} = Child = quorate_starter:child_spec(Bad),
+    #{id := Id} = Child = quorate_ensure:child_spec(Bad),
     ok = ct_trees:follow_log(),
     ok = boot([Child]),
     ct_trees:await_log("the start of 7 at boot has failed, and is repeated: {badarg,"),

@@ -1,11 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
-defmodule Quorate.Starter do
+defmodule Quorate.Ensure do
   @moduledoc """
   Starts a sandbox while your application boots.
 
       children = [
-        {Quorate.Starter, id: "scores", child: Scores, tree: [durable: true]},
-        {Quorate.Starter, supervisor: Game.Rooms, child: {Game.Room, "lobby"}}
+        {Quorate.Ensure, id: "scores", child: Scores, tree: [durable: true]},
+        {Quorate.Ensure, supervisor: Game.Rooms, child: {Game.Room, "lobby"}}
       ]
 
   At the first boot of a cluster there is no majority yet, so `Quorate.ensure_sandbox/3` returns
@@ -18,8 +18,8 @@ defmodule Quorate.Starter do
   `Quorate.Supervisor.start_child/3`, so it belongs after that supervisor. Further options go to
   that call.
 
-      iex> Quorate.Starter.child_spec(id: "scores")
-      ** (ArgumentError) Quorate.Starter needs :child, and either :id or :supervisor
+      iex> Quorate.Ensure.child_spec(id: "scores")
+      ** (ArgumentError) Quorate.Ensure needs :child, and either :id or :supervisor
   """
   @spec child_spec(keyword()) :: Supervisor.child_spec()
   def child_spec(arguments) do
@@ -36,12 +36,12 @@ defmodule Quorate.Starter do
         )
 
       _ ->
-        raise ArgumentError, "Quorate.Starter needs :child, and either :id or :supervisor"
+        raise ArgumentError, "Quorate.Ensure needs :child, and either :id or :supervisor"
     end
   end
 
   defp spec(name, call) do
-    start = {:quorate_starter, :start_link, [name, call]}
+    start = {:quorate_ensure, :start_link, [name, call]}
     %{id: {__MODULE__, name}, start: start, restart: :transient}
   end
 end
