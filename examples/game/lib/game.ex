@@ -25,7 +25,7 @@ defmodule Game do
 
   def rooms, do: DynamicSupervisor.child_ids(Game.Rooms)
 
-  def open?(room), do: Registry.lookup(Game.Names, {room, :table}) != []
+  def open?(room), do: GenServer.whereis(name(room, :table)) != nil
 
   def name(room, part), do: {:via, Registry, {Game.Names, {room, part}}}
 end
