@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc Logs for the processes on which this node's lease depends. Logger makes its callers wait
-%% while its output is slow, and for good if nobody reads that output.
+%% while its output is slow, and forever if nobody reads that output.
 %%
 %% The lines keep their order, their process and their time. They are dropped only while the log is
 %% blocked, and a line with their number follows once it is read again.
