@@ -37,6 +37,9 @@
                  | {time, quorate_clock:kind(), UnixMs :: integer()}
                  | {tree, changed | crashed | call_failed | root_exited | message_set_aside
                           | blocked | {code_change_skipped | init_skipped, binary()}
+                          | {hint, binary(), quorate_tree_config:hint(), binary(), binary(),
+                             binary()}
+                          | {hint_cleared, binary(), quorate_tree_config:hint()}
                           | {has_work | cannot_save | starts_slowly, boolean()}
                           | {binary(), binary(), binary(), quorate_node_table:wake()}}
                  | {had_outage, quorate:epoch()} | {loading, boolean()}
@@ -156,6 +159,11 @@ is_message({tree, {NotCarried, SetAside, LeftOut, Wake}}, _) ->
                  orelse is_integer(Wake) andalso Wake > 0 andalso Wake < 1 bsl 62);
 is_message({tree, {code_change_skipped, Text}}, _) -> ?IS_NAME(Text);
 is_message({tree, {init_skipped, Text}}, _) -> ?IS_NAME(Text);
+is_message({tree, {hint, Name, Reason, Code, Short, Message}}, Tail) ->
+    is_message({tree, {hint_cleared, Name, Reason}}, Tail) andalso ?IS_NAME(Code)
+        andalso ?IS_NAME(Short) andalso is_binary(Message) andalso byte_size(Message) =< 4096;
+is_message({tree, {hint_cleared, Name, Reason}}, _) ->
+    ?IS_NAME(Name) andalso lists:member(Reason, quorate_tree_config:hints());
 is_message({tree, {has_work, HasWork}}, _) -> is_boolean(HasWork);
 is_message({tree, {cannot_save, IsFailing}}, _) -> is_boolean(IsFailing);
 is_message({tree, {starts_slowly, IsSlow}}, _) -> is_boolean(IsSlow);

@@ -6,12 +6,16 @@
 
 -export([check/1, configure/1, read/0, rules/0, configure_carry/1, carry/0]).
 -export([is_call_grace/1, configure_call_grace/1, call_grace/0]).
+-export([hints/0, check_accepts/1, configure_accepts/1, accepted/0, accepts/2]).
 
--export_type([rules/0, field/0]).
+-export_type([rules/0, field/0, hint/0, accepted/0]).
 
 -type rules() :: #{ModuleOrChildId :: term() => atom() | {from_init, [field()]}}.
 %% The keys of maps and keyword lists, and the positions in tuples, that lead to a value.
 -type field() :: [term(), ...].
+-type hint() :: start_effect | founder | pid_handed_out | monotonic_time | outside_table
+              | local_registry | ignored_down | state_from_database | terminate_effect | pg_monitor.
+-type accepted() :: #{module() => [hint()]}.
 
 -define(GRACE_MS, 5000).
 %% It is the only limit on a call that hangs.
@@ -76,7 +80,53 @@ call_grace() ->
         false -> persistent_term:get({?MODULE, call_grace}, ?GRACE_MS)
     end.
 
+-spec hints() -> [hint(), ...].
+hints() ->
+    [start_effect, founder, pid_handed_out, monotonic_time, outside_table, local_registry,
+     ignored_down, state_from_database, terminate_effect, pg_monitor].
+
+%% @doc Checks the setting `tree_accepts'.
+-spec check_accepts(term()) -> {ok, accepted()} | {error, string()}.
+check_accepts(Given) ->
+    try
+        {ok, maps:map(fun accepted/2, quorate_input:map(Given))}
+    catch
+        throw:{invalid, Text} ->
+            {error, "quorate: tree_accepts " ++ unicode:characters_to_list(Text)};
+        error:{badmap, _} ->
+            {error, lists:flatten(io_lib:format("quorate: tree_accepts is a map from modules to "
+                                                "lists of hints, not ~0tp", [Given]))}
+    end.
+
+-spec configure_accepts(accepted()) -> ok.
+configure_accepts(Accepted) -> persistent_term:put({?MODULE, accepts}, Accepted).
+
+%% @doc Returns the setting `tree_accepts', which is read like the rules.
+-spec accepted() -> accepted().
+accepted() ->
+    case check_accepts(application:get_env(quorate, tree_accepts, nil)) of
+        {ok, Accepted} -> Accepted;
+        {error, _} -> persistent_term:get({?MODULE, accepts}, #{})
+    end.
+
+-spec accepts(module(), hint()) -> boolean().
+accepts(Module, Hint) -> lists:member(Hint, maps:get(Module, accepted(), [])).
+
 %% Internals
+
+accepted(Module, _) when not is_atom(Module) ->
+    throw({invalid, io_lib:format("has the key ~0tp, which is no module", [Module])});
+accepted(Module, Hints) when length(Hints) >= 0 ->
+    case lists:usort(Hints) -- hints() of
+        [] ->
+            Hints;
+        [Unknown | _] ->
+            Text = {"has the unknown hint ~ts for ~ts; ~ts",
+                    [{key, Unknown}, {value, Module}, quorate_wording:suggestion(Unknown, hints())]},
+            throw({invalid, quorate_wording:say(quorate_wording:syntax(Module), Text)})
+    end;
+accepted(Module, Hint) ->
+    accepted(Module, [Hint]).
 
 rule(Key, [{from_init, _} = Rule]) ->
     rule(Key, Rule);

@@ -48,6 +48,7 @@
 %%   releases     #{App => #{schema, check}}, or [App]: applications that take part in deployments
 %%   limits       #{Name => #{concurrency, rate, per_tenant}} for jobs (quorate_limit)
 %%   tree_rules   rules for the children of all trees (quorate_tree_config)
+%%   tree_accepts #{Module => [Hint]}: hints about trees that are harmless (quorate_tree_warnings)
 %%   tree_carry   all, or state for the behavior of 0.9.0 (quorate_tree_carry)
 %%   tree_call_grace  how long a saved call may outlast its timeout before its tree rolls back
 %%   time_zone_database  a Calendar.TimeZoneDatabase for cron timers; by default Elixir's
@@ -67,6 +68,7 @@
 -define(OF_NODE, [autostart, members, daemon_path, tls, settings, adopt_after, peers, peers_timeout,
                   cluster, capacity, max_load, lookups, ownership_journal, limits, bootstrap_wait,
                   stop_timeout, isolation, releases, time_zone_database, tree_rules, tree_carry,
+                  tree_accepts,
                   tree_call_grace, local_keys]).
 -define(OF_BOTH, [member, name, join, data_dir, listen, cookie_file, postgres_durability,
                   cluster_size, found, on_stop, await_replicas, zone, vote, postgres_url,
@@ -100,6 +102,7 @@
                     zone => binary(), time_zone_database => module(), local_keys => boolean(),
                     tree_rules => quorate_tree_config:rules(), tree_carry => all | state,
                     tree_call_grace => pos_integer(),
+                    tree_accepts => quorate_tree_config:accepted(),
                     bootstrap_wait => non_neg_integer(), cookie_file => file:filename_all(),
                     releases => quorate_release:settings(), peers => quorate_peers:settings(),
                     limits => #{quorate_limit:name() => quorate_limit:limit()},
@@ -133,6 +136,7 @@ check(Settings, Node, Defaults) ->
         Waiting = lists:foldl(fun maps:merge/2, Member,
                               [bootstrap_wait(Known), stop_timeout(Known, Defaults),
                                cookie_file(Known), zone(Known, Defaults), limits(Known),
+                               tree_accepts(Known),
                                local_keys(Known), tree_call_grace(Known),
                                time_zone_database(Known), tree_rules(Known), tree_carry(Known),
                                isolation(Known), releases(Known), peers(Known, Member, Defaults)]),
@@ -169,6 +173,14 @@ tree_rules(#{tree_rules := Given}) ->
         {error, Text} -> throw({invalid, Text})
     end;
 tree_rules(_) ->
+    #{}.
+
+tree_accepts(#{tree_accepts := Given}) ->
+    case quorate_tree_config:check_accepts(Given) of
+        {ok, Accepted} -> #{tree_accepts => Accepted};
+        {error, Text} -> throw({invalid, Text})
+    end;
+tree_accepts(_) ->
     #{}.
 
 tree_carry(#{tree_carry := What}) when What =/= all, What =/= state ->

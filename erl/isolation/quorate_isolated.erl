@@ -121,6 +121,7 @@ init(Parent, #{start := Start} = Child, #{isolation := Policy} = Options, Contex
                     end,
     {Store, Server} = quorate_isolated_store:new(Child, Context),
     Order = Server#{child => Child, tree_rules => quorate_tree_config:rules(),
+                    tree_accepts => quorate_tree_config:accepted(),
                     tree_carry => quorate_tree_config:carry(),
                     tree_call_grace => quorate_tree_config:call_grace(),
                     context => maps:with([id, epoch, state, version, written_by, timers_held,

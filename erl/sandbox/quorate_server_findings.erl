@@ -40,6 +40,7 @@
 -spec new() -> ok.
 new() ->
     _ = [ets:new(table(Kind), [named_table, public, ordered_set]) || Kind <- ?KINDS],
+    ok = quorate_tree_hint_table:new(),
     quorate_boot_failures:new().
 
 -spec start_link() -> gen_server:start_ret().
@@ -112,6 +113,7 @@ summary() ->
                                        {jobs_hung, hung_job}, {steps_in_transactions, transaction}],
                        {First, _} <- [ets:select(table(Kind), Examples, ?EXAMPLES)]]
                    ++ maps:to_list(quorate_start_failures:summary())
+                   ++ maps:to_list(quorate_tree_hint_table:summary())
                    ++ maps:to_list(quorate_boot_failures:summary())).
 
 -spec init([]) -> {ok, positions()}.

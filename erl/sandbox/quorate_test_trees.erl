@@ -5,11 +5,14 @@
 %% until Quorate stops, and there are none without ExUnit.
 -module(quorate_test_trees).
 
--export([new/0, starting/1, inherit/0, created_in/1, crash/1]).
+-export([new/0, starting/1, inherit/0, created_in/1, crash/1, hinted/2, hints/1]).
+
+-define(HINTS, quorate_test_tree_hints).
 
 -spec new() -> ok.
 new() ->
     ?MODULE = ets:new(?MODULE, [named_table, public]),
+    ?HINTS = ets:new(?HINTS, [named_table, public, bag]),
     ok.
 
 %% @doc Before the calling process creates a tree, or finds that it exists.
@@ -35,6 +38,18 @@ inherit({Callers, _}) -> _ = put('$callers', Callers), ok.
 -spec created_in(Scope :: binary()) -> [quorate:id()].
 created_in(Scope) ->
     [Id || is_testing(), [Id] <- ets:match(?MODULE, {'$1', '_', Scope})].
+
+%% @doc The log has only the first tree with a hint, but `strict_trees' judges each test by its own.
+-spec hinted(quorate:id(), quorate_tree:advice()) -> ok.
+hinted(Id, Advice) ->
+    _ = is_testing() andalso ets:insert(?HINTS, {element(2, row(Id)), Advice}),
+    ok.
+
+%% @doc Returns the hints about the trees that {@link created_in/1} lists.
+-spec hints(Scope :: binary()) -> [quorate_tree:advice()].
+hints(Scope) ->
+    lists:uniq(fun(Advice) -> maps:with([module, reason], Advice) end,
+               [Advice || is_testing(), {_, Advice} <- ets:lookup(?HINTS, Scope)]).
 
 %% @doc Kills a tree as the loss of its node would. Its processes are suspended first, so that none
 %% runs `terminate'.

@@ -5,7 +5,7 @@
 -module(quorate_tree_host).
 
 -export([new/1, own/0, started/2, write/3, tell/2, note/2, reply/3, name/1, processes/1]).
--export([is_isolated/0, fits/1, too_large/1, has_lease/1, has_failed_start/1]).
+-export([is_isolated/0, fits/1, too_large/1, has_lease/1, has_failed_start/1, log_hint/2]).
 
 -export_type([host/0, event/0]).
 
@@ -15,6 +15,9 @@
 -type event() :: crashed | call_failed | root_exited | {code_change_skipped, binary()}
                | changed | blocked | message_set_aside | {has_work | cannot_save, boolean()}
                | {starts_slowly, boolean()} | {init_skipped, binary()}
+               | {hint, Name :: binary(), quorate_tree_config:hint(), Code :: binary(),
+                  Short :: binary(), Message :: binary()}
+               | {hint_cleared, Name :: binary(), quorate_tree_config:hint()}
                | quorate_tree_report:summary().
 
 -spec new(quorate:id()) -> host().
@@ -99,6 +102,15 @@ note(Id, {code_change_skipped, Text}) ->
     finding(Id, skipped, Text);
 note(Id, {init_skipped, Text}) ->
     finding(Id, init_skipped, Text);
+note(Id, {hint, Name, Reason, Code, Short, Message}) ->
+    Hint = #{name => binary:copy(Name), reason => Reason, code => binary:copy(Code),
+             short => binary:copy(quorate_untrusted:text(Short, 255)), message => <<>>},
+    case quorate_tree_hint_table:add(Hint, {isolated, self()}, Id) of
+        true -> log_hint(Id, quorate_untrusted:text(Message, byte_size(Message)));
+        false -> ok
+    end;
+note(_, {hint_cleared, Name, Reason}) ->
+    quorate_tree_hint_table:clear({isolated, self()}, {Name, Reason});
 note(Id, {has_work, HasWork}) ->
     quorate_node_table:put_flag(Id, has_work, HasWork);
 note(Id, changed) ->
@@ -114,6 +126,10 @@ note(Id, {NotCarried, SetAside, LeftOut, Wake}) ->
     ok = quorate_node_table:put_tree(Id, Status),
     ok = finding(Id, tree, NotCarried),
     finding(Id, set_aside, SetAside).
+
+-spec log_hint(quorate:id(), Message :: binary()) -> ok.
+log_hint(Id, Message) ->
+    logger:warning("quorate: hint for tree ~ts: ~ts", [quorate_log:text(Id), Message]).
 
 %% @doc Returns the reply to a request. From inside, the worker refuses pids, functions and atoms
 %% that it doesn't know, so Quorate's own results come with a second form that has text in their

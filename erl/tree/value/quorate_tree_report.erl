@@ -25,6 +25,7 @@ info(Tree, Rollbacks, Host) ->
       not_carried => quorate_tree_advice:for_tree(problems(Procs), Tree#tree.options),
       rollbacks => Rollbacks,
       hints => quorate_tree_advice:for_tree(hints(Procs, Tree) ++ rules(Tree), Tree#tree.options),
+      advice => quorate_tree_hint_table:of_modules([Of || {_, #proc{module = Of}} <- Procs]),
       interrupted => interrupted(Procs, Tree),
       awake => [#{path => Path, module => Module, reason => Reason}
                 || {Path, #proc{module = Module} = Proc} <- Procs, Reason <- awake(Proc)],

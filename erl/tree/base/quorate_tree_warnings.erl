@@ -1,0 +1,70 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Tells the user what a move of a durable tree would break: in the log, in health, and under
+%% the key `advice' of `info/1' and `check/3'. See docs/reference/tree-hints.md.
+%%
+%% Nothing here waits for another process, but the logger may slow its caller down.
+-module(quorate_tree_warnings).
+
+-export([report/4, clear/3, is_open/2, advice/1]).
+
+-export_type([finding/0]).
+
+-type finding() :: {module(), quorate_tree_config:hint(), quorate_tree_warning_text:evidence()}.
+
+%% @doc Takes what a server of `Module' has done. Repeating that is harmless. `check/3' has no host,
+%% and uses {@link advice/1}.
+-spec report(quorate_tree_host:host(), module(), quorate_tree_config:hint(),
+             quorate_tree_warning_text:evidence()) -> ok.
+report(none, _, _, _) ->
+    ok;
+report({Where, Id} = Host, Module, Reason, Evidence) ->
+    case {quorate_tree_config:accepts(Module, Reason), Where} of
+        {true, _} ->
+            ok;
+        {false, worker} ->
+            #{message := Message} = Hint = hint(Module, Reason, Evidence),
+            IsNew = quorate_tree_hint_table:add(Hint, {module, Module}, Id),
+            ok = quorate_test_trees:hinted(Id, #{module => Module, reason => Reason,
+                                                 message => Message}),
+            _ = IsNew andalso quorate_tree_host:log_hint(Id, Message),
+            ok;
+        {false, inside} ->
+            #{name := Name, code := Code, short := Short, message := Message} = Hint =
+                hint(Module, Reason, Evidence),
+            _ = is_open(Module, Reason)
+                orelse quorate_tree_host:tell({hint, Name, Reason, Code, Short, Message}, Host),
+            _ = quorate_tree_hint_table:add(Hint, {module, Module}, Id),
+            ok
+    end.
+
+%% @doc Ends a hint that a later start has refuted, such as a restore without the effect.
+-spec clear(quorate_tree_host:host(), module(), quorate_tree_config:hint()) -> ok.
+clear(none, _, _) ->
+    ok;
+clear({Where, _} = Host, Module, Reason) ->
+    _ = Where =:= inside andalso is_open(Module, Reason)
+        andalso quorate_tree_host:tell({hint_cleared, name(Module), Reason}, Host),
+    quorate_tree_hint_table:clear({module, Module}, {name(Module), Reason}).
+
+-spec is_open(module(), quorate_tree_config:hint()) -> boolean().
+is_open(Module, Reason) ->
+    lists:any(fun(#{reason := Open}) -> Open =:= Reason end,
+              quorate_tree_hint_table:of_modules([Module])).
+
+%% @doc Words the first finding for each module and reason, unless a setting accepts it.
+-spec advice([finding()]) -> [quorate_tree:advice()].
+advice(Findings) ->
+    [#{module => Module, reason => Reason,
+       message => quorate_tree_warning_text:message(Module, Reason, Evidence)}
+     || {Module, Reason, Evidence} <- lists:uniq(fun({Of, Why, _}) -> {Of, Why} end, Findings),
+        not quorate_tree_config:accepts(Module, Reason)].
+
+%% Internals
+
+hint(Module, Reason, Evidence) ->
+    #{name => name(Module), reason => Reason, code => Module:module_info(md5),
+      short => quorate_tree_warning_text:short(Module, Reason),
+      message => quorate_tree_warning_text:message(Module, Reason, Evidence)}.
+
+name(Module) -> quorate_untrusted:text(atom_to_binary(Module), 255).
