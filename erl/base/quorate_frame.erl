@@ -41,7 +41,7 @@
                              binary()}
                           | {hint_cleared, binary(), quorate_tree_config:hint()}
                           | {has_work | cannot_save | starts_slowly, boolean()}
-                          | {binary(), binary(), binary(), quorate_node_table:wake()}}
+                          | {binary(), binary(), binary(), quorate_node_table:wake(), binary()}}
                  | {had_outage, quorate:epoch()} | {loading, boolean()}
                  | {jobs, is_stopping | may_begin | was_cut | has_failed}
                  | {time_zone, Zone :: binary(), UnixSeconds :: integer()}
@@ -151,10 +151,11 @@ is_message(Word, _) when is_atom(Word) ->
 is_message({keep, Run, Name}, _) -> ?IS_COUNT(Run) andalso is_binary(Name);
 is_message({kept, What, Run}, _) -> lists:member(What, [read, close]) andalso ?IS_COUNT(Run);
 is_message({mailbox, Length}, _) -> ?IS_COUNT(Length);
-is_message({tree, {_, _, _, {awake, At}} = Summary}, Tail) when is_integer(At) ->
+is_message({tree, {_, _, _, {awake, At}, _} = Summary}, Tail) when is_integer(At) ->
     is_message({tree, setelement(4, Summary, At)}, Tail);
-is_message({tree, {NotCarried, SetAside, LeftOut, Wake}}, _) ->
+is_message({tree, {NotCarried, SetAside, LeftOut, Wake, Timer}}, _) ->
     ?IS_NAME(NotCarried) andalso ?IS_NAME(SetAside) andalso ?IS_NAME(LeftOut)
+        andalso ?IS_NAME(Timer)
         andalso (Wake =:= never orelse Wake =:= awake
                  orelse is_integer(Wake) andalso Wake > 0 andalso Wake < 1 bsl 62);
 is_message({tree, {code_change_skipped, Text}}, _) -> ?IS_NAME(Text);

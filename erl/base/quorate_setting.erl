@@ -74,6 +74,7 @@ kind(adopt_after) -> milliseconds;
 kind(postgres_durability) -> {word, [server, service]};
 kind(state_store) -> {word, [members, postgres]};
 kind(local_keys) -> boolean;
+kind(tree_retry_timers) -> boolean;
 kind(lookups) -> {word, [memory, cluster]};
 kind(verify_name) -> {word, [strict, off]};
 kind(settings) -> settings;

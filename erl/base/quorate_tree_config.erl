@@ -6,6 +6,7 @@
 
 -export([check/1, configure/1, read/0, rules/0, configure_carry/1, carry/0]).
 -export([is_call_grace/1, configure_call_grace/1, call_grace/0]).
+-export([configure_retry_timers/1, retries_timers/0]).
 -export([hints/0, check_accepts/1, configure_accepts/1, accepted/0, accepts/2]).
 
 -export_type([rules/0, field/0, hint/0, accepted/0]).
@@ -62,6 +63,17 @@ carry() ->
     case application:get_env(quorate, tree_carry) of
         {ok, What} when What =:= all; What =:= state -> What;
         _ -> persistent_term:get({?MODULE, carry}, all)
+    end.
+
+-spec configure_retry_timers(boolean()) -> ok.
+configure_retry_timers(IsOn) -> persistent_term:put({?MODULE, retry_timers}, IsOn).
+
+%% @doc Returns the setting `tree_retry_timers', which is read like the rules.
+-spec retries_timers() -> boolean().
+retries_timers() ->
+    case application:get_env(quorate, tree_retry_timers) of
+        {ok, IsOn} when is_boolean(IsOn) -> IsOn;
+        _ -> persistent_term:get({?MODULE, retry_timers}, false)
     end.
 
 -spec is_call_grace(term()) -> boolean().

@@ -51,6 +51,7 @@
 %%   tree_accepts #{Module => [Hint]}: hints about trees that are harmless (quorate_tree_warnings)
 %%   tree_carry   all, or state for the behavior of 0.9.0 (quorate_tree_carry)
 %%   tree_call_grace  how long a saved call may outlast its timeout before its tree rolls back
+%%   tree_retry_timers  true: a timer that keeps crashing its process is sent again after pauses
 %%   time_zone_database  a Calendar.TimeZoneDatabase for cron timers; by default Elixir's
 %%   local_keys   true: in tests, any process may take a key of a tree (quorate_tree_local_keys)
 %%   lookups      memory: names are looked up on this node where that is possible;
@@ -69,7 +70,7 @@
                   cluster, capacity, max_load, lookups, ownership_journal, limits, bootstrap_wait,
                   stop_timeout, isolation, releases, time_zone_database, tree_rules, tree_carry,
                   tree_accepts,
-                  tree_call_grace, local_keys]).
+                  tree_call_grace, tree_retry_timers, local_keys]).
 -define(OF_BOTH, [member, name, join, data_dir, listen, cookie_file, postgres_durability,
                   cluster_size, found, on_stop, await_replicas, zone, vote, postgres_url,
                   state_store, expected_nodes, postgres_failover]).
@@ -101,7 +102,7 @@
                     lookups := quorate_lookup:where(), stop_timeout => pos_integer(),
                     zone => binary(), time_zone_database => module(), local_keys => boolean(),
                     tree_rules => quorate_tree_config:rules(), tree_carry => all | state,
-                    tree_call_grace => pos_integer(),
+                    tree_call_grace => pos_integer(), tree_retry_timers => boolean(),
                     tree_accepts => quorate_tree_config:accepted(),
                     bootstrap_wait => non_neg_integer(), cookie_file => file:filename_all(),
                     releases => quorate_release:settings(), peers => quorate_peers:settings(),
@@ -138,6 +139,7 @@ check(Settings, Node, Defaults) ->
                                cookie_file(Known), zone(Known, Defaults), limits(Known),
                                tree_accepts(Known),
                                local_keys(Known), tree_call_grace(Known),
+                               tree_retry_timers(Known),
                                time_zone_database(Known), tree_rules(Known), tree_carry(Known),
                                isolation(Known), releases(Known), peers(Known, Member, Defaults)]),
         {ok, Waiting#{capacity => capacity(maps:get(capacity, Known, #{})), journal => Journal,
@@ -196,6 +198,11 @@ tree_call_grace(#{tree_call_grace := Ms}) ->
     end;
 tree_call_grace(_) ->
     #{}.
+
+tree_retry_timers(#{tree_retry_timers := Other}) when not is_boolean(Other) ->
+    invalid("tree_retry_timers is true or false, not ~0tp", [Other]);
+tree_retry_timers(Known) ->
+    maps:with([tree_retry_timers], Known).
 
 local_keys(#{local_keys := IsOn}) when is_boolean(IsOn) ->
     case IsOn andalso quorate_mode:is_release() of

@@ -58,6 +58,7 @@ prepare(#{code := Code, child := Spec, context := #{id := Id}} = Order) ->
     ok = quorate_tree_hint_table:new(),
     ok = quorate_tree_config:configure_carry(map_get(tree_carry, Order)),
     ok = quorate_tree_config:configure_call_grace(map_get(tree_call_grace, Order)),
+    ok = quorate_tree_config:configure_retry_timers(map_get(tree_retry_timers, Order)),
     prepare_server(Order).
 
 prepare_server(#{server := Start, context := #{id := Id}}) ->

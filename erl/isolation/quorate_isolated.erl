@@ -124,6 +124,7 @@ init(Parent, #{start := Start} = Child, #{isolation := Policy} = Options, Contex
                     tree_accepts => quorate_tree_config:accepted(),
                     tree_carry => quorate_tree_config:carry(),
                     tree_call_grace => quorate_tree_config:call_grace(),
+                    tree_retry_timers => quorate_tree_config:retries_timers(),
                     context => maps:with([id, epoch, state, version, written_by, timers_held,
                                           origin], Context),
                     options => inner_options(Options), code => quorate_isolated_vm:code(Vm),

@@ -17,7 +17,8 @@ report() ->
                                               tree_parts_left_out, checkpoints_lose_state,
                                               code_change_skipped, states_not_starting,
                                               trees_not_durable, sandboxes_starting,
-                                              tree_init_skipped, boot_starts_failing],
+                                              tree_init_skipped, boot_starts_failing,
+                                              timers_failing],
                                      {Id, Text} <- element(2, maps:get(Name, Summary, {0, []}))],
     #{verdict => ok, member => local, findings => [], more => 0, notes => Notes}.
 
@@ -59,6 +60,12 @@ texts(boot_starts_failing) ->
       action => <<"It tries again every 2 s.">>,
       advice => <<"If the reason is `no_quorum`, start the other nodes. Otherwise the log "
                   "of the worker has the error.">>};
+texts(timers_failing) ->
+    #{meaning => <<"A timer of a server or a tree has failed three times in a row.">>,
+      action => <<"A server repeats it after pauses of up to an hour, and so does a tree with the "
+                  "setting `tree_retry_timers`. Other trees set it aside.">>,
+      advice => <<"The log has the whole error. Fix the callback, or cancel the timer. For a timer "
+                  "that is set aside, call `Quorate.Tree.resend/2` or `discard/2`.">>};
 texts(trees_not_carried) ->
     #{meaning => <<"A child of a tree has a state that can't be saved.">>,
       action => <<"After a restart the child returns with an earlier state, or fresh.">>,

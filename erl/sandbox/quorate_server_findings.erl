@@ -21,14 +21,14 @@
 
 -type kind() :: tree | set_aside | left_out | skipped | lossy | not_durable | init_skipped
               | timer | load | work | held | projection | replaced | horizon | hung | hung_job
-              | transaction | late | waiting
+              | transaction | late | waiting | tree_timer
               | start. % kept by quorate_start_failures
 %% Where the check of each table continues.
 -type positions() :: #{kind() => quorate:id()} | resting.
 
 -define(KINDS, [tree, set_aside, left_out, skipped, lossy, not_durable, init_skipped,
                 timer, load, work, held, projection, replaced, horizon, hung, hung_job,
-                transaction, late, waiting]).
+                transaction, late, waiting, tree_timer]).
 -define(ENTRIES_MAX, 10000).
 -define(EXAMPLES, 3).
 -define(CHECK_MS, 1000).
@@ -95,9 +95,9 @@ list(Kind) -> ets:select(table(Kind), [{{'$1', '$2', '_', '_'}, [], [{{'$1', '$2
 %% ids with their reasons.
 -spec summary() -> #{Finding :: atom() => {pos_integer(), [{quorate:id(), binary()}]}}.
 summary() ->
-    Examples = [{{'$1', '$2', '_', '_'}, [], [{{'$1', '$2'}}]}],
-    maps:from_list([{Key, {max(length(First), ets:info(table(Kind), size)), First}}
-                    || {Key, Kind} <- [{timers_failing, timer}, {servers_not_loading, load},
+    maps:from_list([{Key, Problem}
+                    || {Key, Kind} <- [{timers_failing, [timer, tree_timer]},
+                                       {servers_not_loading, load},
                                        {work_failing, work}, {work_held, held},
                                        {projections_lagging, projection},
                                        {trees_not_carried, tree},
@@ -111,7 +111,7 @@ summary() ->
                                        {work_replaced, replaced}, {servers_hung, hung},
                                        {work_late, late},
                                        {jobs_hung, hung_job}, {steps_in_transactions, transaction}],
-                       {First, _} <- [ets:select(table(Kind), Examples, ?EXAMPLES)]]
+                       {_, [_ | _]} = Problem <- [problem(Kind)]]
                    ++ maps:to_list(quorate_start_failures:summary())
                    ++ maps:to_list(quorate_tree_hint_table:summary())
                    ++ maps:to_list(quorate_boot_failures:summary())).
@@ -138,6 +138,15 @@ handle_info(_, Positions) ->
 
 %% Internals
 
+problem([_ | _] = Kinds) ->
+    {Counts, Examples} = lists:unzip(lists:map(fun problem/1, Kinds)),
+    {lists:sum(Counts), lists:sublist(lists:append(Examples), ?EXAMPLES)};
+problem(Kind) ->
+    case ets:select(table(Kind), [{{'$1', '$2', '_', '_'}, [], [{{'$1', '$2'}}]}], ?EXAMPLES) of
+        {First, _} -> {max(length(First), ets:info(table(Kind), size)), First};
+        '$end_of_table' -> {0, []}
+    end.
+
 table(tree) -> quorate_trees_not_carried;
 table(set_aside) -> quorate_tree_states_set_aside;
 table(left_out) -> quorate_tree_parts_left_out;
@@ -146,6 +155,7 @@ table(init_skipped) -> quorate_tree_init_skipped;
 table(lossy) -> quorate_checkpoints_lose_state;
 table(not_durable) -> quorate_trees_not_durable;
 table(timer) -> quorate_timers_failing;
+table(tree_timer) -> quorate_tree_timers_failing; % not counted by server module
 table(work) -> quorate_work_failing;
 table(held) -> quorate_work_held;
 table(projection) -> quorate_projections_lagging;

@@ -596,10 +596,13 @@
           "Look at the other findings. `quorate sandbox show ID` names the "   \
           "worker; find out what the start waits for there.")                  \
     CHECK(timers_failing, MEMBER, WARNING, 0,                                  \
-          "A timer of a server has failed three times in a row.",              \
-          "The timer is repeated, after pauses of up to an hour.",             \
+          "A timer of a server or a tree has failed three times in a row.",    \
+          "A server repeats it after pauses of up to an hour, and so does a "  \
+          "tree with the setting `tree_retry_timers`. Other trees set it "     \
+          "aside.",                                                            \
           "The log of the worker has the whole error. Fix `handle_timer`, "    \
-          "cancel the timer, or delete the server.")                           \
+          "cancel the timer, or delete the server. For a tree's timer that "   \
+          "is set aside, call `Quorate.Tree.resend/2` or `discard/2`.")        \
     CHECK(work_failing, MEMBER, WARNING, 0,                                    \
           "A job or a message of a server has failed three times in a row, "   \
           "or a job is queued for a limit that is unknown, invalid, "          \

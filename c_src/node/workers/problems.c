@@ -129,7 +129,7 @@ int problems_read(struct agent *agent, struct bytes body)
         {"stop_timeout_short",
          AS_CALL(read_problem, &agent->problems[PROBLEM_STOP_TIMEOUT_SHORT])},
         {"timers_failing",
-         AS_CALL(read_servers, &agent->servers[SERVERS_TIMERS_FAILING])},
+         AS_CALL(read_trees, &agent->servers[SERVERS_TIMERS_FAILING])},
         {"servers_not_loading",
          AS_CALL(read_servers, &agent->servers[SERVERS_NOT_LOADING])},
         {"states_not_starting",

@@ -10,7 +10,7 @@
 -export([every/3, cron/3, with_message/2, next/2, failed/2, has_periodic/1, has_cron/1]).
 -export([restored/2, corrections/2, as_set/1]).
 -export([wake/1, alarm/1]).
--export([once/2, never/0, at/1, message/1, failures/1, interval/1]).
+-export([once/2, never/0, at/1, message/1, failures/1, interval/1, pause/1]).
 
 -export_type([timers/0, changes/0, timer/0, period/0]).
 
@@ -135,6 +135,9 @@ failed(Now, {_, Message, Failures}) ->
 failed(Now, {_, Message, Failures, Period}) ->
     {Now + pause(Failures), Message, Failures + 1, Period}.
 
+-spec pause(Failures :: non_neg_integer()) -> Ms :: pos_integer().
+pause(Failures) -> min(?RETRY_MS bsl min(Failures, 16), ?RETRY_MAX_MS).
+
 -spec has_periodic(timers()) -> boolean().
 has_periodic(Timers) -> lists:any(fun(Timer) -> tuple_size(Timer) > 3 end, maps:values(Timers)).
 
@@ -204,8 +207,6 @@ due(Now, Timers) ->
 list(Timers) -> [describe(Key, Timer) || {Key, Timer} <- due(infinity, Timers), Key =/= '$wake'].
 
 %% Internals
-
-pause(Failures) -> min(?RETRY_MS bsl min(Failures, 16), ?RETRY_MAX_MS).
 
 correct(Now, {_, Message, 0, {cron, {Expression, Zone, Since}}}) when Since > Now + ?CRON_STEP_MS ->
     case cron({cron, Expression, Zone}, Message, Now) of

@@ -103,7 +103,8 @@ answer(Paths, #quick{tree = Tree} = Quick) ->
 finish({Records, Drifted, IsIdle}, #quick{tree = Old, value = OldValue} = Before) ->
     Pairs = [{Path, find(Path, Old#tree.root), New} || {Path, New} <- maps:to_list(Records)],
     Tree = lists:foldl(fun drift/2, merge(Records, Old#tree{is_idle = IsIdle}), Drifted),
-    IsReportDue = lists:any(fun({_, A, B}) -> reported(A, Tree) =/= reported(B, Tree) end, Pairs),
+    IsReportDue = lists:any(fun({At, A, B}) -> reported(At, A, Tree) =/= reported(At, B, Tree) end,
+                            Pairs),
     Value = case IsReportDue of
                 true -> quorate_tree_value:store(Tree);
                 false -> lists:foldl(fun replace_entry/2, OldValue, Pairs)
@@ -248,10 +249,11 @@ replace_entry({_, #proc{saved = Same}, #proc{saved = Same}}, Value) -> Value;
 replace_entry({Path, _, #proc{saved = New}}, Value) -> quorate_tree_value:replace(Path, New, Value).
 
 %% What a carried process adds to quorate_tree_report:summary/1, and to the format of the value.
-reported(#proc{saved = Entry, hints = Hints} = Proc, #tree{options = Options}) ->
+reported(Path, #proc{saved = Entry, hints = Hints} = Proc, #tree{options = Options} = Tree) ->
     Due = quorate_tree_spec:wakes_for_timers(Options)
         andalso quorate_tree_waits_stored:next_due(Entry),
-    {Hints, maps:get(format, Entry, 1), Due, quorate_tree_report:awake(Proc)}.
+    {Hints, maps:get(format, Entry, 1), Due, quorate_tree_report:awake(Proc),
+     quorate_tree_retries:failing([{Path, Proc}], Tree#tree.aside)}.
 
 has_grown({_, #proc{saved = Old}, #proc{saved = New}}) ->
     maps:get(words, New, 0) > maps:get(words, Old, 0)

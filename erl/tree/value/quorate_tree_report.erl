@@ -10,10 +10,10 @@
 
 -include("../quorate_tree.hrl").
 
-%% The texts of three health findings, or empty binaries. Whoever may read the health needn't have
+%% The texts of four health findings, or empty binaries. Whoever may read the health needn't have
 %% the right to see states, so they show only the atoms of paths and fields.
 -type summary() :: {NotCarried :: binary(), SetAside :: binary(), LeftOut :: binary(),
-                    quorate_node_table:wake()}.
+                    quorate_node_table:wake(), FailingTimer :: binary()}.
 
 -define(MESSAGE_MAX, 1024).
 -define(SUBJECT_MAX, 130).
@@ -55,13 +55,17 @@ summary(Tree) ->
          [{Path, message, #{module := Module, has_stopped := true}} | _] ->
              text(subject(Path, Module, []), "the timer on which it has stopped; if its loop has "
                   "to go on, call Quorate.Tree.resend/2, and begin that loop in init");
+         [{Path, message, #{module := Module, has_crashed := true}} | _] ->
+             text(subject(Path, Module, []), "a timer that has crashed it three times; the setting "
+                  "tree_retry_timers sends such timers again");
          [{Path, message, #{module := Module}} | _] ->
              text(subject(Path, Module, []), "a message on which it exits after each restore");
          [{Path, held, #{module := Module}} | _] ->
              text(subject(Path, Module, []), "overdue timers that --hold-timers has held");
          [{Path, Why, #{module := Module}} | _] -> text(subject(Path, Module, []), word(Why));
          [] -> <<>>
-     end, left_out(untold(Tree) ++ Procs), wake(Procs, Tree#tree.options)}.
+     end, left_out(untold(Tree) ++ Procs), wake(Procs, Tree#tree.options),
+     failing_timer(quorate_tree_retries:failing(Procs, Tree#tree.aside))}.
 
 %% @doc Returns whether a durable tree has a problem that won't pass with its present work.
 -spec cannot_save(#tree{}) -> boolean().
@@ -78,7 +82,7 @@ awake(_) -> [].
 
 %% @doc Returns the summary of a tree whose root has finished before it got its state.
 -spec early_exit() -> summary().
-early_exit() -> {text("the root", remedy(exits_before_restore, [])), <<>>, <<>>, never}.
+early_exit() -> {text("the root", remedy(exits_before_restore, [])), <<>>, <<>>, never, <<>>}.
 
 %% @doc Names the first servers and supervisors that have exited, for the log.
 -spec exited(#tree{}) -> binary().
@@ -195,6 +199,14 @@ left_out([{Path, #proc{module = Module, hints = [{Reason, Field} | More]} = Proc
     end;
 left_out([_ | Rest]) -> left_out(Rest);
 left_out([]) -> <<>>.
+
+failing_timer([{Path, Module, postponed} | _]) ->
+    text(subject(Path, Module, []), "it crashes on a timer, which is sent again after a pause");
+failing_timer([{Path, Module, set_aside} | _]) ->
+    text(subject(Path, Module, []), "a timer that crashed it is set aside; call "
+         "Quorate.Tree.resend/2. The setting tree_retry_timers prevents this");
+failing_timer([]) ->
+    <<>>.
 
 %% Format 2 marks the trees that `sleep_after' has always left awake, since 0.9.0 can't carry them.
 wake(Procs, #{durable := true} = Options) ->

@@ -50,6 +50,8 @@
           children => #{Key :: term() => entry()}, next => pos_integer(),
           failed_at => integer(),               % see quorate_tree_spent
           has_stopped => true,                  % likewise
+          has_crashed => true,                  % these timers are set aside after crashes
+          retries => [quorate_tree_retries:retry()],
           started => pid()}.                    % only while it is being restored
 -type aside() :: {quorate_tree:path(), not_carried | crashed | replaced | reset | message | held
                                        | unconverted,

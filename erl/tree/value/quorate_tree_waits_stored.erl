@@ -10,6 +10,7 @@
 %%   history     encoded: that of quorate_tree_init_timers, how the last `timeout' has ended, and
 %%               the references of `init' that have `ended'
 %%   members     encoded: the references and pids of further monitors (quorate_tree_members)
+%%   retries     the failures of postponed timers (quorate_tree_retries)
 %%   is_partial  some items were left out
 %%   is_back     it has monitors, comes from a backup or a revert, and hasn't been saved since
 %% '''
@@ -41,9 +42,8 @@ add(Given, Earlier, {_, #proc{reading = #{waits := Waits}}, _} = Context) ->
     Parts = [{pending, [Item || {ok, Item, _} <- Packed]}, {members, maps:get(members, Waits, [])},
              {history, encode(with_ended(Given, Waits, History))}, {is_partial, Lost =/= []}],
     Words = map_get(words, Given) + lists:sum([Each || {ok, _, Each} <- Packed]),
-    Entry = maps:merge(Given#{words := Words},
-                       maps:from_list([Part || {_, Value} = Part <- Parts, Value =/= [],
-                                               Value =/= false])),
+    Present = maps:from_list([Part || {_, Value} = Part <- Parts, Value =/= [], Value =/= false]),
+    Entry = quorate_tree_retries:keep(maps:merge(Given#{words := Words}, Present), Earlier),
     IsSame = fun(Key) -> maps:find(Key, Entry) =:= maps:find(Key, Earlier) end,
     case is_map_key(at, Earlier) andalso lists:all(IsSame, [body, tables, pending, members]) of
         true -> {Entry#{at => map_get(at, Earlier)}, Lost ++ Hints};
@@ -67,7 +67,8 @@ fit(Tree) ->
             fit(quorate_tree_walk:map(fun(Proc) -> without_larger(Max, Proc) end, Tree))
     end.
 
-%% @doc Before a restore: sets the items aside that keep crashing their processes.
+%% @doc Before a restore: sets the items aside that keep crashing their processes, or postpones
+%% them.
 -spec set_aside(#tree{}) -> #tree{}.
 set_aside(#tree{wrapper = Wrapper, aside = Aside} = Tree) ->
     Due = [{Path, Pid, Entry}
@@ -83,19 +84,16 @@ set_aside(#tree{wrapper = Wrapper, aside = Aside} = Tree) ->
                                        not quorate_tree_item:is_monitor(Item), order(Item) =< Time],
     Stored = maps:merge(maps:from_keys(First -- maps:keys(Seen), 1), Tree#tree.crashes),
     Counts = quorate_tree_crashes:add(Stored, Seen),
-    Found = maps:from_list([{Pid, {Path, Entry, Items}}
+    Found = maps:from_list([{Pid, without_failed(Failed, Path, Entry, Counts)}
                             || map_size(Counts) > 0, {Path, Pid, Entry} <- Due,
-                               [_ | _] = Items <- [crashing(Path, Entry, Counts)]]),
+                               [_ | _] = Failed <- [failed(Path, Entry, Counts)]]),
     Remove = fun(#proc{pid = Pid} = Proc) when is_map_key(Pid, Found) ->
-                     {_, Entry, Items} = map_get(Pid, Found),
-                     Rest = quorate_tree_spent:after_set_aside(Items, without(Items, Entry)),
-                     Proc#proc{saved = {restore, Rest}};
+                     Proc#proc{saved = {restore, element(1, map_get(Pid, Found))}};
                 (Proc) ->
                      Proc
              end,
-    New = [{Path, message, (maps:with([module, name, hash], Entry))#{pending => Items}}
-           || {Path, Entry, Items} <- maps:values(Found)],
-    _ = New =:= [] orelse quorate_tree_host:tell(message_set_aside, quorate_tree_host:own()),
+    ok = announce([Entry || {Entry, _} <- maps:values(Found)], Wrapper),
+    New = [Each || {_, Entries} <- maps:values(Found), Each <- Entries],
     quorate_tree_walk:map(Remove, Tree#tree{aside = New ++ Aside, crashes = Stored}).
 
 %% @doc Prepares the restore of a process.
@@ -207,16 +205,66 @@ without(Items, #{pending := All} = Entry) -> Entry#{pending := All -- Items, is_
 
 %% The time keeps apart the same message in different snapshots.
 key(Path, #{at := At}, {work, _, _, _}) -> quorate_tree_crashes:signals(Path, At);
-key(Path, #{at := At}, {How, _, Id, Packed}) -> {Path, erlang:phash2({At, How, Id, Packed})}.
+key(Path, #{at := At} = Entry, {How, _, Id, Packed} = Item) ->
+    case quorate_tree_retries:key(Path, Entry, Item) of
+        none -> {Path, erlang:phash2({At, How, Id, Packed})};
+        Key -> Key
+    end.
 
-crashing(Path, #{pending := Items} = Entry, Counts) ->
-    [Item || Item <- Items,
-             maps:get(key(Path, Entry, Item), Counts, 0) >= quorate_tree_crashes:limit()].
+%% Returns the items that have used up their attempts. After a pause a crash uses the only one.
+failed(Path, #{pending := Items} = Entry, Counts) ->
+    [{Cause, Item, Key}
+     || Item <- Items, Key <- [key(Path, Entry, Item)], #{Key := Exits} <- [Counts],
+        Cause <- [cause(Item, Entry, quorate_tree_crashes:has_stopped(Key, Counts))],
+        Exits >= quorate_tree_crashes:limit()
+            orelse Cause =:= crashed_timer andalso quorate_tree_retries:is_postponed(Item, Entry)].
+
+cause(Item, Entry, HasStopped) ->
+    case not HasStopped andalso quorate_tree_retries:is_timer(Item, Entry) of
+        true -> crashed_timer;
+        false -> other
+    end.
+
+%% Returns the entry to restore, and what is set aside of it.
+without_failed(Failed, Path, Entry, Counts) ->
+    Timers = [{Item, Key} || {crashed_timer, Item, Key} <- Failed],
+    Others = {[Item || {other, Item, _} <- Failed], #{}},
+    case quorate_tree_config:retries_timers() of
+        true ->
+            Postpone = fun(Timer, Acc) -> quorate_tree_retries:postpone(Timer, Counts, Acc) end,
+            take([Others], Path, lists:foldl(Postpone, Entry, Timers));
+        false ->
+            take([{[Item || {Item, _} <- Timers], #{has_crashed => true}}, Others], Path, Entry)
+    end.
+
+take(Groups, Path, Entry) ->
+    case [Item || {Items, _} <- Groups, Item <- Items] of
+        [] ->
+            {Entry, []};
+        All ->
+            Owner = maps:with([module, name, hash], Entry),
+            Rest = quorate_tree_spent:after_set_aside(All, without(All, Entry)),
+            {quorate_tree_retries:keep(maps:remove(retries, Rest), Rest),
+             [{Path, message, maps:merge(Owner, Marks#{pending => Items})}
+              || {[_ | _] = Items, Marks} <- Groups]}
+    end.
+
+%% A new deadline is a change that no process has made, and a durable tree has to save it.
+announce([], _) ->
+    ok;
+announce(Entries, Wrapper) ->
+    _ = lists:any(fun(Entry) -> is_map_key(retries, Entry) end, Entries)
+        andalso (Wrapper ! {?TAG, {handled, quorate_tree_hook:now()}}),
+    quorate_tree_host:tell(message_set_aside, quorate_tree_host:own()).
 
 %% Its members have gone since the backup, which must not delete what was just brought back.
 ending(Path, Entry, Item) ->
     case {Path, Entry, quorate_tree_item:how(Item)} of
         {[], #{is_back := true}, How} when ?IS_MONITOR(How) -> must_stay;
         {_, _, work} -> signal;
-        _ -> may_finish
+        _ ->
+            case quorate_tree_retries:is_timer(Item, Entry) of
+                true -> timer;
+                false -> may_finish
+            end
     end.

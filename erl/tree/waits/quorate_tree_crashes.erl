@@ -10,14 +10,17 @@
 
 -export([expect/2, event/1, was_read/0, succeeded/0]).
 -export([new/0, note/3, counts/2, only/2, add/2, limit/0, signals/2, failed_signals/1]).
+-export([has_stopped/2]).
 
 -export_type([key/0, counts/0, news/0, crashes/0, expected/0]).
 
--type key() :: {quorate_tree:path(), Hash :: integer() | {signals, SavedAt :: integer()}}.
+%% `stopped' counts those exits that were no crashes.
+-type key() :: {quorate_tree:path(), Hash :: integer() | {signals, SavedAt :: integer()}
+                                     | {stopped, Hash :: integer()}}.
 -type counts() :: #{key() => pos_integer()}.
 %% `must_stay': the process may not even finish on that message.
-%% Nor may it on a `signal' of interrupted work.
--type ending() :: must_stay | signal | may_finish.
+%% Nor may it on a `signal' of interrupted work. On a `timer' it may.
+-type ending() :: must_stay | signal | may_finish | timer.
 -type expected() :: #{{message | monitor | timeout, term()} => {key(), ending()}}.
 -type news() :: {handles, Wrapper :: pid(), {key(), ending()}} | handled
               | {exited, Reason :: term()}.
@@ -47,6 +50,9 @@ signals(Path, At) -> {Path, {signals, At}}.
 
 -spec failed_signals(counts()) -> [key()].
 failed_signals(Counts) -> lists:sort([Key || {_, {signals, _}} = Key <- maps:keys(Counts)]).
+
+-spec has_stopped(key(), counts()) -> boolean().
+has_stopped(Key, Counts) -> is_map_key(stopped(Key), Counts).
 
 %% In the restored process
 
@@ -114,10 +120,15 @@ only(Wrappers, #crashes{counts = Counts, by_tree = ByTree} = Crashes) ->
 
 of_tree(Wrapper, Map) -> maps:get(Wrapper, Map, #{}).
 
-count(handled, {Key, _}, Counts) -> maps:remove(Key, Counts);
+stopped({Path, Hash}) -> {Path, {stopped, Hash}}.
+
+count(handled, {Key, _}, Counts) -> maps:without([Key, stopped(Key)], Counts);
 count({exited, killed}, _, Counts) -> Counts;
-count({exited, _}, {Key, Ending}, Counts) when Ending =/= may_finish -> Counts#{Key => limit()};
+count({exited, _}, {Key, Ending}, Counts) when Ending =:= must_stay; Ending =:= signal ->
+    Counts#{Key => limit()};
 count({exited, shutdown}, _, Counts) -> Counts;
+count({exited, Reason}, {Key, _}, Counts) when Reason =:= normal; element(1, Reason) =:= shutdown ->
+    add(Counts, #{Key => 1, stopped(Key) => 1});
 count({exited, _}, {Key, _}, Counts) -> add(Counts, #{Key => 1}).
 
 keep(#own{expected = None, handling = none}) when map_size(None) =:= 0 ->
@@ -138,6 +149,8 @@ event({_, Message} = Event, #own{wrapper = Wrapper, expected = Expected} = Own) 
     case {take(Event, Expected), Own#own.handling} of
         {{Carried, Rest}, _} ->
             ok = quorate_tree_collector:tell({handles, Wrapper, Carried}),
+            %% A monitor that came after the exit wouldn't tell a stop from a crash.
+            _ = element(2, Carried) =:= timer andalso quorate_tree_collector:catch_up(),
             Own#own{expected = Rest, handling = {Kind, false},
                     is_signal = element(2, Carried) =:= signal};
         %% The next step of a countdown, or of a chain of messages.

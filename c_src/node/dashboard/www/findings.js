@@ -42,7 +42,7 @@ const CHECKS = {
   locks_failed: ['Locks have lost their state', 'locks', 'quorate locks'],
   budget_exceeded: ['A sandbox exceeds its budget', 'violations', 'quorate violations'],
   server_calls_raising: ['Calls to MODULE keep raising', 'servers'],
-  timers_failing: ['Timers of servers fail', 'servers?sort=timers_failing'],
+  timers_failing: ['Timers keep failing', 'servers?sort=timers_failing'],
   servers_not_loading: ['Servers can’t load their states', 'servers'],
   states_not_starting: ['Saved states fail to start on NODE'],
   workers_apart: ['NODE can’t connect to other workers'],
