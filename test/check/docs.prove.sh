@@ -146,8 +146,8 @@ refuses 'erl/quorate.erl: there is no docs/fence.md' \
     erl/quorate.erl 's,docs/fencing.md,docs/fence.md,'
 
 export PARTS=words
-refuses '"For servers" in README.md: the documents do not have: guides/workflows.md' \
-    README.md 's,(docs/guides/workflows.md),,'
+refuses 'the path "For servers" lacks start/production-checklist.md' \
+    docs/README.md 's,(start/production-checklist.md),,'
 
 wait
 passed=$(cat "$work"/answer* | grep -c -x passed || true)

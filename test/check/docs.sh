@@ -406,20 +406,22 @@ linked_text() {
         level || anchor == ""' "docs/${1%%#*}"
 }
 
-# reading_path TITLE: the README and the index have the same path.
+# reading_path TITLE: a path of the index leads to the promises and the checklist. Counts its words.
 reading_path() {
     local links link words
-    targets() { grep -o -E '\]\([^)]+' | sed -E 's,^..(docs/)?,,' || true; }
-    links=$(awk -v title="### $1" '/^#/ { on = $0 == title } on' docs/README.md | targets)
-    same "the path \"$1\" in README.md" "$links" \
-        "$(awk -v title="* **$1:" '!/^ / { on = index($0, title) == 1 } on' README.md | targets)"
+    links=$(awk -v title="### $1" '/^#/ { on = $0 == title } on' docs/README.md |
+        grep -o -P '\]\(\K[^)]+' || true)
+    for link in guarantees.md#the-promises start/production-checklist.md; do
+        grep -q -x -F "$link" <<<"$links" || finding "the path \"$1\" lacks $link"
+    done
     words=$(for link in $links; do linked_text "$link"; done | LC_ALL=C.UTF-8 wc -w)
     lengths+=", $words on the path ${1,}"
 }
 
 check_words() {
-    reading_path "For existing OTP code"
     reading_path "For servers"
+    reading_path "For existing OTP code"
+    reading_path "For an Erlang team"
 }
 
 all="tables settings events calls errors servers limits folders proofs paths links words"

@@ -65,7 +65,7 @@ defmodule HexDocs do
       for(name <- ungrouped(site), do: "mix.exs: the function #{name} is in no group"),
       for {false, rule} <- [
             {first == [Quorate.Server], "Quorate.Server must be alone in the first group"},
-            {List.starts_with?(tl(paths), reading_order(site)), "pages must follow the README"},
+            {List.starts_with?(tl(paths), reading_order(site)), "pages must follow the paths"},
             {not Enum.any?(paths, &(&1 =~ "architecture")), "the internals must stay out"},
             {site.description =~ "Durable processes", "the description lacks durable processes"}
           ] do
@@ -74,11 +74,16 @@ defmodule HexDocs do
     ])
   end
 
-  # The whole pages of the README's two paths.
+  # The whole pages of the manual's reading paths.
   defp reading_order(site) do
-    {_, readme} = List.keyfind(site.pages, "README.md", 0)
-    [list] = Regex.run(~r/^\* \*\*For .*?\n\n/ms, readme)
-    for [_, _, target] <- Regex.scan(@link, list), not (target =~ "#"), uniq: true, do: target
+    {_, index} = List.keyfind(site.pages, "docs/README.md", 0)
+    [_ | _] = lists = Regex.scan(~r/^### For .*?(?=^#)/ms, index)
+
+    for [list] <- lists,
+        [_, _, target] <- Regex.scan(@link, list),
+        not (target =~ "#"),
+        uniq: true,
+        do: "docs/" <> target
   end
 
   defp ungrouped(site) do
@@ -209,7 +214,7 @@ planted = [
   {"function call is in no group", changed.([:docs, :groups_for_docs], &tl/1)},
   {"in no group", changed.([:modules], &Map.put(&1, "Quorate.New", {:public, ""}))},
   {"first group", changed.([:docs, :groups_for_modules], &Enum.reverse/1)},
-  {"follow the README", changed.([:pages], &Enum.sort/1)},
+  {"follow the paths", changed.([:pages], &Enum.sort/1)},
   {"description", changed.([:description], fn _ -> "" end)}
 ]
 
