@@ -70,13 +70,17 @@ part("release", Kind, Rooms) ->
          servers_load:run(Nodes, ?CALLERS, Count, fun(I) -> open({Kind, I}, members(4)) end),
          [servers_load:run([N], ?CALLERS, Count, fun(I) -> call({Kind, I}, look) end) || N <- Nodes]
      end || #{nodes := Nodes} <- Clusters],
-    [begin
-         Op = fun(_) -> call({Kind, rand:uniform(Count)}, Request) end,
-         Rounds = [list_to_tuple([cpu_us(Each, ?CALLERS, {ms, ms()}, Op) || Each <- Clusters])
-                   || _ <- lists:seq(1, rounds())],
-         {Ours, Theirs} = lists:unzip(Rounds),
-         row([Title, ", over 0.11.0"], Ours, Theirs)
-     end || {Title, Request} <- [{"a read", look}, {"a write", move}]],
+    Calls = fun(Request) ->
+                    Op = fun(_) -> call({Kind, rand:uniform(Count)}, Request) end,
+                    fun(Cluster, _) -> cpu_us(Cluster, ?CALLERS, {ms, ms()}, Op) end
+            end,
+    Starts = fun(Cluster, Round) ->
+                     Op = fun(I) -> start({Kind, Round * Count + I}) end,
+                     cpu_us(Cluster, ?CALLERS, Count, Op)
+             end,
+    [in_turns([Title, ", over 0.11.0"], Measure, Clusters)
+     || {Title, Measure} <- [{"a read", Calls(look)}, {"a write", Calls(move)},
+                             {"a start", Starts}]],
     [calls_kit:stop(Nodes) || #{nodes := Nodes} <- Clusters],
     [Ours, Theirs] =
         servers_load:together([fun() -> idle_bytes(Kind, Rooms div 5, cluster([I], Ebin)) end
@@ -165,6 +169,18 @@ cpu_us(#{nodes := Nodes} = Cluster, Callers, Limit, Op) ->
     {Calls, _} = servers_load:run(Nodes, Callers, Limit, Op),
     timer:sleep(min(300, ms() div 3)),
     1.0e6 * (keys_cluster:cpu(Cluster) - Before) / max(1, Calls).
+
+%% Whichever cluster comes second shares the machine with the last work of the first.
+in_turns(Title, Measure, [New, Old]) ->
+    Pair = fun(Round) when Round rem 2 =:= 0 ->
+                   Ours = Measure(New, Round),
+                   {Ours, Measure(Old, Round)};
+              (Round) ->
+                   Theirs = Measure(Old, Round),
+                   {Measure(New, Round), Theirs}
+           end,
+    {OfNew, OfOld} = lists:unzip(lists:map(Pair, lists:seq(1, rounds()))),
+    row(Title, OfNew, OfOld).
 
 column(Key, Rounds) -> [map_get(Key, Round) || Round <- Rounds].
 
