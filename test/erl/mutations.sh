@@ -274,7 +274,7 @@ try read_needs_no_lease $changes 's/not quorate_tree_host:has_lease(.*;/Wrapper 
 try_shortcut() {
     try "shortcut_misses_$1" erl/tree/process/quorate_tree_baseline.erl "$2" tree_shortcut_SUITE "$3"
 }
-try_shortcut the_state 's/^    State =:= Baseline#baseline.state/    State =:= State/' the_state
+try_shortcut the_state 's/^    State =:= (Baseline#baseline.state)()/    State =:= State/' the_state
 try_shortcut the_dictionary '/andalso dictionary() =:=/d' the_dictionary
 try_shortcut the_seed '/andalso seed() =:=/d' the_generator
 try_shortcut labels '/andalso quorate_tree_extras:labels() =:=/d' a_label

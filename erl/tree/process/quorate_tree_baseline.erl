@@ -16,7 +16,7 @@
 
 -record(baseline, {token :: reference(),
                    stamp :: quorate_tree_hook:stamp(),
-                   state :: term(),
+                   state :: fun(() -> term()),          % crash reports don't show it then
                    dictionary :: [{term(), term()}],
                    seed :: term(),
                    labels :: quorate_tree_extras:labels(),
@@ -82,9 +82,9 @@ new(State, #{stamp := Stamp, waits := #{items := Items}} = Reading) ->
     #known{offset = Offset} = Known = quorate_tree_waits_read:known(),
     Ticks = [quorate_tree_item:due(Item) - Offset - ?ROUNDING_MS
              || Item <- quorate_tree_item:only(interval, Items)],
-    #baseline{token = make_ref(), stamp = Stamp, state = State, dictionary = dictionary(),
-              seed = seed(), labels = quorate_tree_extras:labels(), ties = ties(),
-              monitors = monitors(), traps_exits = traps_exits(), known = Known,
+    #baseline{token = make_ref(), stamp = Stamp, state = fun() -> State end,
+              dictionary = dictionary(), seed = seed(), labels = quorate_tree_extras:labels(),
+              ties = ties(), monitors = monitors(), traps_exits = traps_exits(), known = Known,
               repeats = quorate_tree_repeats:verdicts(), next_tick = lists:min([never | Ticks]),
               check = case os:getenv("TREE_SHORTCUT_LOG") of
                           false -> none;
@@ -113,7 +113,7 @@ compare_all(Baseline, State) ->
     end.
 
 has_same_terms(Baseline, State) ->
-    State =:= Baseline#baseline.state
+    State =:= (Baseline#baseline.state)()
         andalso dictionary() =:= Baseline#baseline.dictionary
         andalso seed() =:= Baseline#baseline.seed
         andalso quorate_tree_extras:labels() =:= Baseline#baseline.labels

@@ -5,7 +5,8 @@
 %% a poller: then a later stop on it has a cause outside of the server. A countdown is `changing'.
 %%
 %% This runs in the server. Comparing takes a hash of the state, so it is done only for small
-%% states, and only a few times after each reading.
+%% states, and only a few times after each reading. Most readings are followed by another call, so
+%% the hash of a reading waits for the first other message, unless a verdict depends on it.
 -module(quorate_tree_repeats).
 
 -export([read/3, restore/3, began/3, handled/0, verdicts/0]).
@@ -36,10 +37,19 @@ read(Behaviour, State, #{waits := #{items := Items, history := History} = Waits}
     Timers = lists:sublist(lists:filter(fun quorate_tree_item:is_message/1, Items), ?KINDS_MAX),
     case Timers =/= [] orelse Behaviour =:= gen_statem of
         true ->
-            Hash = hash(State, words(map_get(body, Reading))),
-            Verdicts = verdicts(Hash, get(?KEY)),
-            ok = watch(lists:flatmap(fun message/1, Timers), Hash, Verdicts),
-            Reading#{waits := Waits#{history := with_verdicts(Verdicts, History)}};
+            Seen = seen(State, words(map_get(body, Reading))),
+            Watch = fun(Last) ->
+                            Hash = hash(Seen),
+                            watch(lists:flatmap(fun message/1, Timers), Hash, verdicts(Hash, Last))
+                    end,
+            case get(?KEY) of
+                #own{verdicts = Known} = Own when map_size(Known) > 0 ->
+                    ok = keep(Watch(Own)),
+                    Reading#{waits := Waits#{history := History#{repeats => verdicts()}}};
+                _ ->
+                    ok = keep(fun() -> Watch(undefined) end),
+                    Reading
+            end;
         false ->
             _ = erase(?KEY),
             Reading
@@ -54,14 +64,14 @@ restore(Expected, History, State) ->
         [] ->
             ok;
         Messages ->
-            watch(lists:sublist(Messages, ?KINDS_MAX), hash(State, quorate_tree_otp:words(State)),
-                  maps:get(repeats, History, #{}))
+            Hash = hash(seen(State, quorate_tree_otp:words(State))),
+            keep(watch(lists:sublist(Messages, ?KINDS_MAX), Hash, maps:get(repeats, History, #{})))
     end.
 
 %% @doc Called by the hook for each message. Returns what is known of it.
 -spec began(message | timeout, kind(), Content :: term()) -> verdict().
 began(Type, Kind, Content) ->
-    case get(?KEY) of
+    case own() of
         #own{awaited = Awaited, verdicts = Verdicts} = Own ->
             HasRoom = is_map_key(Kind, Verdicts) orelse map_size(Verdicts) < ?KINDS_MAX,
             case HasRoom andalso (Type =:= timeout orelse lists:member(Kind, Awaited)) of
@@ -92,10 +102,16 @@ handled() ->
 verdicts() ->
     case get(?KEY) of
         #own{verdicts = Verdicts} -> Verdicts;
-        undefined -> #{}
+        _ -> #{}
     end.
 
 %% Internals
+
+own() ->
+    case get(?KEY) of
+        Later when is_function(Later) -> ok = keep(Later()), get(?KEY);
+        Own -> Own
+    end.
 
 keep(Own) ->
     _ = put(?KEY, Own),
@@ -103,7 +119,7 @@ keep(Own) ->
 
 watch(Messages, Hash, Verdicts) ->
     Kinds = [element(1, quorate_tree_init_timers:fingerprint(Message)) || Message <- Messages],
-    keep(#own{hash = Hash, awaited = lists:usort(Kinds), verdicts = Verdicts}).
+    #own{hash = Hash, awaited = lists:usort(Kinds), verdicts = Verdicts}.
 
 message(Item) ->
     case {quorate_tree_item:how(Item), quorate_tree_item:term(Item)} of
@@ -115,15 +131,14 @@ message(Item) ->
 words({_, [{state_too_large, _}], _}) -> ?WORDS_MAX + 1;
 words({_, _, Words}) -> Words.
 
-with_verdicts(None, History) when map_size(None) =:= 0 -> History;
-with_verdicts(Verdicts, History) -> History#{repeats => Verdicts}.
+seen(_, Words) when Words > ?WORDS_MAX ->
+    too_large;
+seen(State, _) ->
+    {State, maps:from_list([Each || {Key, _} = Each <- get(), quorate_tree_otp:is_users(Key)])}.
 
 %% Each timer has a new reference, which is no progress.
-hash(_, Words) when Words > ?WORDS_MAX ->
-    too_large;
-hash(State, _) ->
-    Dictionary = maps:from_list([Each || {Key, _} = Each <- get(), quorate_tree_otp:is_users(Key)]),
-    quorate_tree_init_timers:hash({State, Dictionary}).
+hash(too_large) -> too_large;
+hash(Seen) -> quorate_tree_init_timers:hash(Seen).
 
 %% A timer is steady only in the state in which that was seen.
 verdicts(_, undefined) -> #{};
@@ -153,9 +168,9 @@ began_timer(Kind, Content, #own{verdicts = Verdicts, checks = Checks} = Own) ->
     end.
 
 compare({Kind, Message}, Before, State) ->
-    case get(?KEY) of
+    case own() of
         #own{} = Own ->
-            Hash = hash(State, 0),
+            Hash = hash(seen(State, 0)),
             Verdicts = verdicts(Hash, Own),
             Verdict = case Hash of
                           Before -> {steady, Message};

@@ -20,7 +20,8 @@ cases() ->
      a_timer_that_has_fired, a_timer_that_another_has_canceled, a_tick, a_spawned_process,
      a_detached_server, a_table, a_table_of_the_wrapper, mail, a_cast,
      a_reading_that_was_discarded, a_missing_hook, the_end_of_work, a_busy_server,
-     the_check_finds_a_missed_change].
+     the_check_finds_a_missed_change, a_crash_report_lacks_the_state,
+     a_checkpoint_frees_the_heap].
 
 %% The server. It runs the functions that it gets, and ignores other messages.
 
@@ -36,6 +37,8 @@ handle_cast(Fun, State) -> _ = Fun(), {noreply, State}.
 
 handle_info(again, State) -> self() ! again, {noreply, State};
 handle_info(_, State) -> {noreply, State}.
+
+format_status(Status) -> Status#{state => hidden}.
 
 %% Cases
 
@@ -272,7 +275,38 @@ the_check_finds_a_missed_change(Config) -> on_node(Config, fun() ->
     ?assertNotEqual(nomatch, string:find(Text, "has missed a change of [body]"))
 end).
 
+%% The report shows the process dictionary, where the state is kept for comparing.
+a_crash_report_lacks_the_state(Config) -> on_node(Config, fun() ->
+    create(),
+    call(fun() -> erlang:send_after(?HOUR, self(), ring) end),
+    change({set, password}),
+    settle(),
+    ct_trees:follow_log(),
+    ?assertMatch({error, _}, ct_trees:saved([], fun() -> exit(broken) end)),
+    Report = crash_report(),
+    ?assertNotEqual(nomatch, string:find(Report, "quorate_tree_baseline")),
+    ?assertEqual(nomatch, string:find(Report, "password"))
+end).
+
+%% A few calls let the heap of a small server grow that far.
+a_checkpoint_frees_the_heap(Config) -> on_node(Config, fun() ->
+    create(),
+    Root = call(fun() -> erlang:garbage_collect(), length(lists:seq(1, 5000)), self() end),
+    Words = fun() -> element(2, process_info(Root, total_heap_size)) end,
+    ?assert(Words() > 10000),
+    ct_trees:save(),
+    ?awaitMatch(true, Words() < 2000)
+end).
+
 %% Helpers
+
+crash_report() ->
+    receive {logged, Text} ->
+        case string:find(Text, "crasher") of
+            nomatch -> crash_report();
+            _ -> Text
+        end
+    end.
 
 %% Without the full reading that follows each shortcut in other suites, as in production.
 on_node(Config, Fun) ->
