@@ -42,7 +42,7 @@
               tables :: #{ets:tid() => table_key()}}).
 
 -define(KEY, '$quorate_tree_process').
--define(SMALL_WORDS, 8192).
+-define(SMALL_WORDS, 32768).
 -define(EARLY_MS, 50).
 -define(IS_ROOT, '$quorate_tree_is_root').
 
@@ -230,10 +230,11 @@ run(Job, State, Alias, Until) ->
         Class:Reason -> Alias ! {Alias, {error, {exception, Class, Reason}}}, throw(unchanged)
     end.
 
-%% A reading leaves a small process with several times its memory.
+%% A reading leaves a small process with several times its memory. The first collection still keeps
+%% twice the size of the live data, and the second only rounds it up.
 shrink() ->
     {_, Words} = process_info(self(), total_heap_size),
-    Words > ?SMALL_WORDS orelse erlang:garbage_collect().
+    Words > ?SMALL_WORDS orelse (erlang:garbage_collect() andalso erlang:garbage_collect()).
 
 collect(Answers, 0, _) ->
     Answers;

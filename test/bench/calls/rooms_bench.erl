@@ -158,6 +158,8 @@ idle_bytes(Kind, Count, [Node] = Nodes) ->
     servers_load:run(Nodes, 1, 1, fun(_) -> open({Kind, 0}, []) end), % loads the code
     Empty = Memory(),
     servers_load:run(Nodes, ?CALLERS, Count, fun(I) -> open({Kind, I}, members(4)) end),
+    [servers_load:run(Nodes, ?CALLERS, Count, fun(I) -> call({Kind, I}, Request) end)
+     || Request <- [move, look], _ <- lists:seq(1, 5)],
     timer:sleep(1000 * number("IDLE_S", 35)),
     Full = Memory(),
     calls_kit:stop(Nodes),
