@@ -39,6 +39,8 @@
 -define(REPAIR_MS, 2000).
 -define(SWEEP_MS, 10000).
 -define(BACKLOG_MAX, 200000).
+-define(IS_LINK(Kind), (Kind =:= link orelse Kind =:= getting_linked
+                        orelse Kind =:= unlink orelse Kind =:= getting_unlinked)).
 
 %% @doc Follows the processes that a function starts in the calling wrapper.
 -spec during(fun(() -> Result)) -> Result.
@@ -143,7 +145,8 @@ shutdown_of(Pid) ->
 -spec start_link() -> gen_server:start_ret().
 start_link() ->
     gen_server:start_link({local, ?MODULE}, ?MODULE, [],
-                          [{spawn_opt, [{priority, high}, {min_heap_size, 28690}]}]).
+                          [{spawn_opt, [{priority, high}, {min_heap_size, 28690},
+                                        {message_queue_data, off_heap}]}]).
 
 -spec init([]) -> {ok, #state{}}.
 init([]) ->
@@ -194,6 +197,10 @@ handle_cast({Pid, News}, #state{crashes = Crashes} = State) ->
     {noreply, State#state{crashes = quorate_tree_crashes:note(Pid, News, Crashes)}}.
 
 -spec handle_info(term(), #state{}) -> {noreply, #state{}} | {stop, normal, #state{}}.
+%% The trace of spawns also shows links, which only an observer needs.
+handle_info({trace_ts, _, Kind, _, _}, #state{observers = Observers} = State)
+  when ?IS_LINK(Kind), map_size(Observers) =:= 0 ->
+    {noreply, State};
 handle_info(Event, #state{observers = Observers} = State) when element(1, Event) =:= trace_ts ->
     _ = [Observer ! Event || Observer <- maps:keys(Observers)],
     ok = quorate_tree_work_table:event(Event),
@@ -328,6 +335,8 @@ event(Event, #state{trace = Trace, observers = Observers} = State) ->
         {{_, _, send, _, _, _}, #events{sent = none}} when map_size(Observers) =:= 0 ->
             ok = quorate_tree_trace:release(Pid, send, Trace), % it has inherited that flag
             State;
+        {{_, _, exit, _, _}, #events{shut_down = none}} ->
+            put_events(Pid, #events{}, State); % the next sweep may be after a million tasks
         {{_, _, return_from, {erlang, _, _}, Ref, _}, #events{waits = Waits} = Events} ->
             give(Pid, Ref, maps:get(Ref, Waits, none), put_events(Pid, Events, State));
         {_, Events} ->

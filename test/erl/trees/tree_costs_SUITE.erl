@@ -18,7 +18,19 @@ cases() ->
      a_room_may_start_a_child_in_another, idle_children_cost_little, idle_siblings_are_left_alone,
      a_cast_reaches_an_idle_child, a_part_equals_the_whole, a_child_finishes_among_many,
      shared_terms_are_refused_unencoded, members_cost_little, indexes_outlast_a_trace_session,
-     a_burst_of_waiting_casts].
+     a_burst_of_waiting_casts, ended_tasks_leave_nothing_behind].
+
+%% The collector serves all trees, and would slow down with each task that it remembers.
+ended_tasks_leave_nothing_behind(Config) -> on_node(Config, fun() ->
+    create([named(busy, 0)]),
+    Task = fun(Owner) ->
+        {_, Ref} = spawn_monitor(fun() -> monitor(process, Owner) end),
+        receive {'DOWN', Ref, _, _, _} -> ok end
+    end,
+    {ok, ok} = saved(busy, fun(State) -> [Task(self()) || _ <- lists:seq(1, 2000)], State end),
+    ok = quorate_tree_collector:await_events(),
+    ?assert(erts_debug:flat_size(sys:get_state(quorate_tree_collector)) < 10000)
+end).
 
 %% The casts wait behind a saved call, which waits for the snapshot of the call before it.
 a_burst_of_waiting_casts(Config) -> on_node(Config, fun() ->
