@@ -291,7 +291,8 @@ end).
 %% A few calls let the heap of a small server grow that far.
 a_checkpoint_frees_the_heap(Config) -> on_node(Config, fun() ->
     create(),
-    Root = call(fun() -> erlang:garbage_collect(), length(lists:seq(1, 5000)), self() end),
+    Root = call(fun erlang:self/0),
+    6000 = call(fun() -> length(lists:seq(1, 6000)) end),
     Words = fun() -> element(2, process_info(Root, total_heap_size)) end,
     ?assert(Words() > 10000),
     ct_trees:save(),
