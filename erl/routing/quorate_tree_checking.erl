@@ -4,21 +4,22 @@
 %% tree under test starts several times, so what it sends to a real tree changes that tree as often.
 -module(quorate_tree_checking).
 
--export([run/2, is_inside/0, may_reach/0, reach/1]).
+-export([run/2, is_inside/0, may_reach/0, reach/1, recorder/0, findings/0]).
 
--record(check, {may_reach :: boolean(), reached :: ets:tid()}).
+-record(check, {may_reach :: boolean(), reached :: ets:tid(), findings :: ets:tid()}).
 
 %% @doc `MayReach' is the option `other_trees'.
 -spec run(fun(() -> Result), MayReach :: boolean()) -> Result.
 run(Fun, MayReach) ->
-    Reached = ets:new(?MODULE, [public]),
+    [Reached, Findings] = [ets:new(?MODULE, [public, ordered_set]) || _ <- [1, 2]],
     ok = persistent_term:put(?MODULE, true),
-    ok = persistent_term:put({?MODULE, self()}, #check{may_reach = MayReach, reached = Reached}),
+    ok = persistent_term:put({?MODULE, self()}, #check{may_reach = MayReach, reached = Reached,
+                                                       findings = Findings}),
     try
         Fun()
     after
         _ = persistent_term:erase({?MODULE, self()}),
-        true = ets:delete(Reached)
+        lists:foreach(fun ets:delete/1, [Reached, Findings])
     end.
 
 -spec is_inside() -> boolean().
@@ -41,7 +42,32 @@ reach(AnyId) ->
         #check{reached = Reached} -> log_once(quorate_owner_call:tree_id(AnyId), Reached)
     end.
 
+%% @doc Returns a function by which any process can add or refute a finding of the caller's check.
+-spec recorder() -> fun(({module(), Reason :: atom(), Evidence :: map() | refuted}) -> ok).
+recorder() ->
+    Check = own(),
+    fun(Finding) -> record(Finding, Check) end.
+
+%% @doc Returns the first finding for each module and reason.
+-spec findings() -> [{module(), Reason :: atom(), Evidence :: map()}].
+findings() ->
+    [{Module, Reason, Evidence}
+     || {{Module, Reason}, Evidence} <- ets:tab2list((own())#check.findings)].
+
 %% Internals
+
+record(_, none) ->
+    ok;
+record({Module, Reason, Evidence}, #check{findings = Findings}) ->
+    try
+        _ = case Evidence of
+                refuted -> ets:delete(Findings, {Module, Reason});
+                _ -> ets:insert_new(Findings, {{Module, Reason}, Evidence})
+            end,
+        ok
+    catch
+        error:badarg -> ok % the check has just ended
+    end.
 
 own() ->
     case persistent_term:get(?MODULE, false) of

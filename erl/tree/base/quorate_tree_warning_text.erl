@@ -18,13 +18,14 @@
 %%   guard    why `restoring/0' can't help; `ignored': it was true, and the effect came anyway
 %%   name     of the table, the registry or the scope
 %%   field    the keys in the state that lead to the value
--type evidence() :: #{effect => effect(), during => init | continue | message | task,
+-type evidence() :: #{effect => effect(),
+                      during => init | continue | message | task | sibling | start,
                       message => atom(), has_pid => boolean(),
                       guard => works | no_name | adapter | ignored, name => atom(),
                       field => [term()]}.
 %% `To' is a registered name or a module, or else `undefined'.
 -type effect() :: {dispatch | lookup, Registry :: atom()} | {cast | send, To :: atom()}
-                | {call, mfa()} | reply.
+                | {ask, To :: atom()} | {call, mfa()} | reply.
 
 -spec message(module(), quorate_tree_config:hint(), evidence()) -> binary().
 message(Module, Reason, Evidence) ->
@@ -80,6 +81,7 @@ seen(state_from_database, _) ->
 
 effect(#{effect := {dispatch, Registry}}) -> ["broadcasts through ", {value, Registry}];
 effect(#{effect := {cast, To}}) -> ["casts to ", receiver(To)];
+effect(#{effect := {ask, To}}) -> ["calls ", receiver(To)];
 effect(#{effect := {send, To}}) -> ["sends a message to ", receiver(To)];
 effect(#{effect := {call, {Module, Function, Arity}}}) ->
     ["writes with ", {mfa, Module, Function, Arity}];
@@ -91,6 +93,8 @@ receiver(To) -> {value, To}.
 during(#{during := continue}) -> "in the handle_continue of init";
 during(#{during := message} = Evidence) -> ["on the message", tag(Evidence), " that init sends it"];
 during(#{during := task}) -> "in a task that init starts, or on its result";
+during(#{during := sibling}) -> "through a message or call of its init to a sibling";
+during(#{during := start}) -> "right after init, in a callback that init has caused";
 during(_) -> "in init".
 
 tag(#{message := Tag}) -> [" ", {value, Tag}];
@@ -154,8 +158,10 @@ change(state_from_database, #{module := Name}) ->
      ": nothing of it is saved then, not even timers. Otherwise call ", after_start, " in init, "
      "and load the stored fields again in ", on_started, "."].
 
-wrap(#{during := message}) -> ["wrap the line of init that sends this message in ", guard];
+wrap(#{during := During}) when During =:= message; During =:= sibling ->
+    ["wrap the line of init that sends this message in ", guard];
 wrap(#{during := task}) -> ["wrap the line that starts the task in ", guard];
+wrap(#{during := start}) -> ["wrap that line, or the line of init that causes it, in ", guard];
 wrap(_) -> ["wrap that line in ", guard].
 
 summary(start_effect) ->

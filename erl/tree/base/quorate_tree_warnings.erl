@@ -16,8 +16,8 @@
 %% and uses {@link advice/1}.
 -spec report(quorate_tree_host:host(), module(), quorate_tree_config:hint(),
              quorate_tree_warning_text:evidence()) -> ok.
-report(none, _, _, _) ->
-    ok;
+report(none, Module, Reason, Evidence) ->
+    (quorate_tree_checking:recorder())({Module, Reason, Evidence});
 report({Where, Id} = Host, Module, Reason, Evidence) ->
     case {quorate_tree_config:accepts(Module, Reason), Where} of
         {true, _} ->
@@ -40,8 +40,8 @@ report({Where, Id} = Host, Module, Reason, Evidence) ->
 
 %% @doc Ends a hint that a later start has refuted, such as a restore without the effect.
 -spec clear(quorate_tree_host:host(), module(), quorate_tree_config:hint()) -> ok.
-clear(none, _, _) ->
-    ok;
+clear(none, Module, Reason) ->
+    (quorate_tree_checking:recorder())({Module, Reason, refuted});
 clear({Where, _} = Host, Module, Reason) ->
     _ = Where =:= inside andalso is_open(Module, Reason)
         andalso quorate_tree_host:tell({hint_cleared, name(Module), Reason}, Host),

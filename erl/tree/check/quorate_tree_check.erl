@@ -74,7 +74,9 @@ run({_, Options} = Tree, {Child, Sandbox}, Exercise) ->
         Shown = quorate_tree_advice:for_tree(Warnings, Options),
         All = quorate_tree_advice:for_tree(Hints ++ Around ++ OfInit ++ OfRestores ++ Outside,
                                            Options),
+        ok = quorate_tree_watcher:await(),
         {ok, Report#{warnings := Shown,
+                     advice => quorate_tree_warnings:advice(quorate_tree_checking:findings()),
                      hints := quorate_tree_advice:ranked(All) -- (Shown ++ Refuted)}}
     catch
         throw:{?MODULE, Reason} -> {error, Reason}
@@ -214,6 +216,7 @@ exercise(Wrapper, Observer, {_, Options} = Tree, Exercise) ->
         catch exit:{Cause, _} = Exit:Stack -> ok = explain(Cause), erlang:raise(exit, Exit, Stack)
         end,
     ok = timer:sleep(?SETTLE_MS),
+    ok = quorate_tree_watcher:await(),
     Facts = quorate_tree_observer:facts(Observer),
     Value = settled(Wrapper),
     #{children := Children, hints := Hints} = Info = ask(Wrapper, info),
@@ -228,7 +231,7 @@ exercise(Wrapper, Observer, {_, Options} = Tree, Exercise) ->
                  Reason <- unseen(Call, Entry)],
     Tables = [quorate_tree_report:problem([], Module, {outside_table, [ets:info(Table, name)]})
               || #{tables := Written} <- maps:values(Facts), Table <- Written,
-                 quorate_tree_hints:is_outside_table(Table, [Wrapper | local_pids(Children)])],
+                 quorate_tree_outside:is_table(Table, [Wrapper | local_pids(Children)])],
     Report = #{children => [maps:with([path, module, name, type, status], Child)
                             || Child <- Children],
                not_carried => map_get(not_carried, Info),
@@ -239,7 +242,7 @@ exercise(Wrapper, Observer, {_, Options} = Tree, Exercise) ->
                         ++ quorate_tree_hints:of_children(Children)
                         ++ quorate_tree_hints:of_calls(entries(Value), Children, Facts)},
     Watched = [Child || {Child, _} <- Unadapted, not skips_terminate(Child, Tree)],
-    ok = quorate_tree_observer:follow(local_pids(Watched), [], Observer),
+    ok = quorate_tree_observer:follow(local_pids(Watched), [send], Observer),
     ok = quorate_tree_observer:watch_terminate([Of || #{module := Of} <- Watched], Observer),
     {with_durable_hints(Report, Children, Value, Tree), Value, Watched, Info}.
 

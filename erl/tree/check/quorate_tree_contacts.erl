@@ -115,21 +115,8 @@ outward(#{pid := Pid, module := Module}, Aliases, Facts) ->
                Type =:= tree orelse lists:member(To, Aliases) orelse is_client(To, Module, Facts),
                Handle <- Handles].
 
-%% A library, such as a pool of connections, gets the sender's pid with each request. A task gets
-%% that of its owner.
-is_client(To, _, _) when not is_pid(To) -> false;
-is_client(To, _, _) when node(To) =/= node() -> true;
 is_client(To, _, Facts) when is_map_key(To, Facts) -> is_map_key(is_test, map_get(To, Facts));
-is_client(To, Module, _) ->
-    {Of, _, _} = proc_lib:translate_initial_call(To),
-    To =:= self() orelse quorate_tree_name_table:address(To) =/= error
-        orelse is_process_alive(To) andalso quorate_process_kind:of_process(To) =/= task
-               andalso is_same_code(Of, To, Module).
-
-is_same_code(proc_lib, Pid, _) ->
-    process_info(Pid, registered_name) =:= [] orelse quorate_tree_hints:is_users(Pid);
-is_same_code(Of, _, Module) ->
-    lists:member(application:get_application(Of), [undefined, application:get_application(Module)]).
+is_client(To, Module, _) -> To =:= self() orelse quorate_tree_outside:is_client(To, Module).
 
 called(Type, Pid, Facts) -> lists:usort([To || {Its, To, _} <- sent(Pid, Facts), Its =:= Type]).
 

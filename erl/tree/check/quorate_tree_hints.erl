@@ -3,13 +3,9 @@
 %% @doc The findings of {@link quorate_tree:check/3} that a working tree may have too.
 -module(quorate_tree_hints).
 
--export([of_children/1, of_fresh/2, is_users/1]).
--export([of_states/1, of_calls/3, of_restores/3, pause/1, is_outside_table/2, leaves/1]).
+-export([of_children/1, of_fresh/2]).
+-export([of_states/1, of_calls/3, of_restores/3, pause/1, leaves/1]).
 
--include("../quorate_tree_otp.hrl").
-
-%% Their tables hold no data of the user.
--define(SYSTEM, [kernel, stdlib, elixir, logger, ex_unit, mix, quorate]).
 -define(YEAR_S, 31536000).
 -define(TOLERANCE_MS, 50).
 
@@ -76,11 +72,6 @@ pause(Facts) ->
         _ -> 1000
     end.
 
--spec is_outside_table(ets:table(), Own :: [pid()]) -> boolean().
-is_outside_table(Table, Own) ->
-    Owner = ets:info(Table, owner),
-    is_pid(Owner) andalso not lists:member(Owner, Own) andalso is_users(Owner).
-
 -spec leaves(term()) -> [term()].
 leaves([Head | Tail]) -> leaves(Head) ++ leaves(Tail);
 leaves([]) -> [];
@@ -128,7 +119,7 @@ sends(Own, Facts) ->
     OfInit = [To || To <- maps:get(init_sends, Own, []), is_pid(To),
                     node(To) =/= node() orelse not is_service(To)],
     lists:any(fun(To) -> not is_map_key(To, Facts) end, OfInit ++ maps:get(early_sends, Own, []))
-        orelse lists:any(fun(Table) -> is_outside_table(Table, []) end,
+        orelse lists:any(fun(Table) -> quorate_tree_outside:is_table(Table, []) end,
                          maps:get(early_tables, Own, [])).
 
 %% A random delay gets shorter too, but not by the time that has passed.
@@ -145,12 +136,5 @@ tolerance(_) -> ?TOLERANCE_MS.
 %% Such as the logger's handlers.
 is_service(Pid) ->
     Pid =:= whereis(code_server)
-        orelse is_tuple(process_info(Pid, registered_name)) andalso not is_users(Pid).
-
--spec is_users(pid()) -> boolean().
-is_users(Owner) ->
-    case {application:get_application(Owner), proc_lib:translate_initial_call(Owner)} of
-        {_, {?REGISTRY_PARTITION, _, _}} -> false;
-        {{ok, Application}, _} -> not lists:member(Application, ?SYSTEM);
-        {undefined, _} -> true
-    end.
+        orelse is_tuple(process_info(Pid, registered_name))
+               andalso not quorate_tree_outside:is_users(Pid).

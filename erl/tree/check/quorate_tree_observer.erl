@@ -21,13 +21,11 @@
 
 -include("../quorate_tree_otp.hrl").
 
--define(WRITES, [insert, insert_new, update_counter, update_element]).
 -define(CLOCKS, [{os, system_time}, {os, timestamp}, {erlang, system_time}, {erlang, timestamp},
                  {erlang, universaltime}, {erlang, localtime}]).
 -define(SETTINGS, [{application, get_env}, {application, get_all_env}, {os, getenv}]).
 -define(STARTS, [{supervisor, start_child}, {'Elixir.DynamicSupervisor', start_child}]).
--define(LOOKUPS, [{erlang, whereis}, {global, whereis_name}, {'Elixir.Registry', whereis_name},
-                  {'Elixir.Registry', lookup}]).
+-define(LOOKUPS, [{erlang, whereis}, {global, whereis_name}]).
 -define(IS_LOOKUP(Name), (Name =:= whereis orelse Name =:= whereis_name orelse Name =:= lookup)).
 -define(LIST_MAX, 1000).
 
@@ -49,13 +47,10 @@ follow_test(Observer) ->
     ok = follow([self()], [send], Observer),
     ask({test, self()}, Observer).
 
-%% @doc Messages are traced from the call of `terminate' on, which includes those for files and
-%% database connections.
+%% @doc The messages of `terminate' include those for files and database connections.
 -spec watch_terminate([module()], Observer :: pid()) -> ok.
 watch_terminate(Modules, Observer) ->
-    Patterns = for([{Module, terminate} || Module <- lists:usort(Modules)],
-                   [{'_', [], [{enable_trace, send}]}]),
-    ask({observe, Patterns ++ patterns()}, Observer).
+    ask({observe, quorate_tree_trace:terminates(lists:usort(Modules)) ++ patterns()}, Observer).
 
 -spec facts(Observer :: pid()) -> facts().
 facts(Observer) -> ask(facts, Observer).
@@ -82,8 +77,7 @@ patterns() ->
         ++ for([{quorate_tree_local_keys, holder}], [{[{key, '_', '_'}], [], []}])
         ++ for([?LOG_FUNCTION], [{'_', [], [{return_trace}]}])
         ++ for(?CLOCKS, Caller)
-        ++ for([{ets, Name} || Name <- ?WRITES],
-               [{['$1' | lists:duplicate(N, '_')], [], [{message, '$1'}]} || N <- [1, 2, 3]]).
+        ++ quorate_tree_trace:local_data().
 
 for(Functions, Match) ->
     [{{Module, Name, Arity}, Match} || {Module, Name} <- Functions, Arity <- lists:seq(0, 4),
@@ -182,7 +176,7 @@ note({_, _, call, {Module, _, _}, {Args, _}, _}, Own) when Module =:= applicatio
 note({_, _, return_from, {Module, _, _}, Value, _}, #{setting := Of} = Own)
   when Module =:= application orelse Module =:= os, not is_map_key(restored, Own) ->
     add(settings, {Of, Value}, Own);
-note({_, _, call, {ets, _, _}, Table, _}, Own) when is_atom(Table); is_reference(Table) ->
+note({_, _, call, {ets, _, _}, {Table, _}, _}, Own) when is_atom(Table); is_reference(Table) ->
     case is_early(Own) of
         true -> add(tables, Table, add(early_tables, Table, Own));
         false -> add(tables, Table, Own)
@@ -191,7 +185,7 @@ note({_, _, call, {ets, _, _}, Table, _}, Own) when is_atom(Table); is_reference
 note({_, _, call, {'Elixir.Registry', dispatch, _}, Registry, _}, Own)
   when is_atom(Registry), not is_map_key(restored, Own) ->
     add(early_sends, whereis(Registry), Own);
-note({_, _, call, {_, terminate, _}, _}, Own) ->
+note(Event, Own) when element(3, Event) =:= call, element(2, element(4, Event)) =:= terminate ->
     Own#{terminates => true};
 note({_, _, call, {Module, Name, _}, _}, Own) when {Module, Name} =:= ?LOG_FUNCTION ->
     Own#{skips => ?LOG_FUNCTION}; % its handlers read settings and clocks, and send messages

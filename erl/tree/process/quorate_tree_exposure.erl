@@ -72,8 +72,16 @@ replied(Handles, Caller, Own) ->
         false -> keep(lists:foldl(fun add/2, Own, Handles))
     end.
 
-add(Pid, Own) when Pid =:= self() -> Own#{own_pid => true};
-add(Ref, Own) -> Own#{references => recent([Ref | maps:get(references, Own, [])])}.
+add(Ref, Own) when is_reference(Ref) ->
+    Own#{references => recent([Ref | maps:get(references, Own, [])])};
+add(_, #{own_pid := true} = Own) ->
+    Own;
+add(_, Own) ->
+    {Module, _, _} = proc_lib:translate_initial_call(self()),
+    _ = quorate_tree_waits_read:is_durable() andalso not quorate_tree_after_start:is_used(self())
+        andalso quorate_tree_warnings:report(quorate_tree_host:own(), Module, pid_handed_out,
+                                             #{effect => reply}),
+    Own#{own_pid => true}.
 
 %% A copy of the whole state is for display, even though it has the references of timers.
 handles([Term | Rest], State, Left) when Left > 0 ->

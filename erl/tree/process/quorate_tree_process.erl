@@ -105,7 +105,8 @@ add_timeouts({Timeouts, _}, First, Reading) ->
 -spec after_start(Message :: term()) -> ok.
 after_start(Message) ->
     Attach = fun(Wrapper) -> attach(self(), Wrapper) end,
-    quorate_tree_after_start:request(Message, {get(?KEY) =/= undefined, Attach}).
+    ok = quorate_tree_after_start:request(Message, {get(?KEY) =/= undefined, Attach}),
+    quorate_tree_trace:mark({after_start, quorate_tree_effects:key(Message)}).
 
 -spec restoring() -> boolean().
 restoring() -> get(?KEY) =:= undefined andalso quorate_tree_restoring:ask().

@@ -50,6 +50,7 @@ verify(Procs) ->
 %% @doc For a process that has no hook yet. A later question gets the same `true'.
 -spec ask() -> boolean().
 ask() ->
+    ok = quorate_tree_trace:mark({asked, restoring}),
     _ = get(?AWAITS) =:= undefined andalso will_get_state() andalso put(?AWAITS, true),
     get(?AWAITS) =:= true.
 

@@ -120,17 +120,9 @@ cure(_) -> [].
 
 applies({local_dispatch, [Registry]}) ->
     is_pid(whereis(Registry)) andalso not quorate_tree_relay_protocol:is_own(whereis(Registry))
-        andalso reaches_one_node('Elixir.Registry', Registry);
+        andalso quorate_tree_outside:registry(Registry) =:= duplicate;
 applies(_) ->
     true.
-
-%% Only a unique key can be a name. Phoenix.PubSub also dispatches on the other nodes.
-reaches_one_node('Elixir.Registry' = Module, Registry) ->
-    try Module:whereis_name({Registry, ?MODULE}) of
-        _ -> false
-    catch
-        error:_ -> try Module:meta(Registry, pubsub) =:= error catch error:_ -> false end
-    end.
 
 exposed(#proc{reading = #{exposure := Exposure} = Reading, first = First}) ->
     Items = case Reading of #{waits := #{items := All}} -> All; _ -> [] end,

@@ -11,7 +11,7 @@
 
 -export([during/1, follow/1, release/0, is_following/0, take/0, tell/1, crashes/1]).
 -export([observe/1, catch_up/0, monitors/1, work_for/1, shutdown_of/1]).
--export([mute/1, unmute/1, await_events/0]).
+-export([mute/1, unmute/1, await_events/0, watch/1]).
 -export([start_link/0, init/1, handle_call/3, handle_cast/2, handle_info/2, terminate/2]).
 
 -export_type([generation/0]).
@@ -29,6 +29,7 @@
                 wrappers = #{} :: #{pid() => IsTraced :: boolean()},
                 servers = quorate_tree_repair:new() :: quorate_tree_repair:servers(),
                 observers = #{} :: #{pid() => [quorate_tree_trace:pattern()]},
+                watches :: quorate_tree_watches:watches(),
                 muting = quorate_tree_muting:new() :: quorate_tree_muting:muting(),
                 named = #{} :: #{pid() => [Timer :: reference()]},
                 crashes = quorate_tree_crashes:new() :: quorate_tree_crashes:crashes()}).
@@ -123,6 +124,9 @@ mute(Plan) ->
 -spec unmute(Wrapper :: pid()) -> ok.
 unmute(Wrapper) -> ask({unmute, Wrapper}, ok).
 
+-spec watch(quorate_tree_watches:request()) -> IsWatched :: boolean().
+watch(Request) -> ask({watch, Request}, false).
+
 %% @doc `named': these timers are carried, and would outlive the process since they go to its name.
 %% `server': the caller belongs to this tree. `released': that tree is no longer to be traced.
 -spec tell({named, [reference()]} | {server | released, Wrapper :: pid()}
@@ -157,7 +161,8 @@ init([]) ->
     ok = quorate_tree_work_table:new(),
     _ = erlang:send_after(?SWEEP_MS, self(), sweep),
     _ = erlang:send_after(?REPAIR_MS, self(), repair),
-    {ok, #state{trace = Trace, patterns = Patterns, verified = quorate_deadline:now_ms()}}.
+    {ok, #state{trace = Trace, patterns = Patterns, verified = quorate_deadline:now_ms(),
+                watches = quorate_tree_watches:new(Trace)}}.
 
 -spec handle_call(term(), gen_server:from(), #state{}) -> {reply, term(), #state{}}.
 handle_call({follow, Wrapper}, {Pid, _}, #state{wrappers = Wrappers} = State) ->
@@ -166,6 +171,9 @@ handle_call({follow, Wrapper}, {Pid, _}, #state{wrappers = Wrappers} = State) ->
 handle_call({observe, Patterns}, {Pid, _}, #state{trace = Trace, observers = Observers} = State) ->
     _ = quorate_tree_trace:put_patterns(Patterns, Trace),
     {reply, Trace, State#state{observers = watch(Pid, Patterns, Observers)}};
+handle_call({watch, Request}, {Pid, _}, State) ->
+    {IsWatched, Watches} = quorate_tree_watches:request(Request, Pid, State#state.watches),
+    {reply, IsWatched, State#state{watches = Watches}};
 handle_call({monitors, Pid}, _, State) ->
     #events{waits = Waits} = events(Pid, State),
     {reply, [To || #wait{how = monitor, to = To} <- maps:values(Waits)], State};
@@ -204,8 +212,10 @@ handle_info({trace_ts, _, Kind, _, _}, #state{observers = Observers} = State)
 handle_info(Event, #state{observers = Observers} = State) when element(1, Event) =:= trace_ts ->
     _ = [Observer ! Event || Observer <- maps:keys(Observers)],
     ok = quorate_tree_work_table:event(Event),
+    Watches = quorate_tree_watches:event(Event, Observers, State#state.watches),
     #state{events = Events, muting = Muting} = Next = event(Event, State),
-    {noreply, Next#state{muting = quorate_tree_muting:event(Event, Events, Muting)}};
+    {noreply, Next#state{muting = quorate_tree_muting:event(Event, Events, Muting),
+                         watches = Watches}};
 %% Its last events may follow its exit, and `check/3' also reports the work that ends at once.
 handle_info({{quorate_tree_work_table, Pid}, _, _, _, _}, #state{observers = Observers} = State) ->
     Ms = case map_size(Observers) of 0 -> ?USUAL_MS; _ -> ?ANSWER_MS end,
@@ -222,9 +232,12 @@ handle_info({quorate_tree_crashes, _, process, Pid, Reason}, State) ->
 handle_info({'DOWN', _, process, Pid, _}, #state{observers = Before, named = Named} = State) ->
     _ = [erlang:cancel_timer(Timer) || Timer <- maps:get(Pid, Named, [])],
     Observers = maps:remove(Pid, Before),
-    Unused = maps:get(Pid, Before, []) -- lists:append(maps:values(Observers)),
+    Watches = quorate_tree_watches:exited(Pid, State#state.watches),
+    Unused = [Pattern || #{Pid := Own} <- [Before],
+                         Pattern <- Own -- lists:append([quorate_tree_watches:patterns(Watches)
+                                                         | maps:values(Observers)])],
     ok = quorate_tree_trace:delete_patterns(Unused, State#state.trace),
-    {noreply, State#state{observers = Observers, named = maps:remove(Pid, Named),
+    {noreply, State#state{observers = Observers, named = maps:remove(Pid, Named), watches = Watches,
                           muting = quorate_tree_muting:finish(Pid, State#state.muting),
                           wrappers = maps:remove(Pid, State#state.wrappers)}};
 %% Work may outlive the last tree, and the next owner of that tree has to find it here to end it.
@@ -240,14 +253,16 @@ handle_info(sweep, #state{events = Events, wrappers = Wrappers, crashes = Crashe
     end;
 handle_info(repair, #state{trace = Trace} = State) ->
     _ = erlang:send_after(?REPAIR_MS, self(), repair),
-    {noreply, repair(quorate_tree_trace:has_session(Trace), State)};
+    Watches = quorate_tree_watches:tidy(State#state.observers, State#state.watches),
+    {noreply, repair(quorate_tree_trace:has_session(Trace), State#state{watches = Watches})};
 handle_info(_, State) ->
     {noreply, State}.
 
 -spec terminate(term(), #state{}) -> ok.
-terminate(_, #state{trace = Trace, patterns = Patterns}) ->
+terminate(_, #state{trace = Trace, patterns = Patterns, watches = Watches}) ->
     _ = persistent_term:erase(?MODULE),
-    ok = quorate_tree_trace:delete_patterns(Patterns, Trace),
+    ok = quorate_tree_trace:delete_patterns(Patterns ++ quorate_tree_watches:patterns(Watches),
+                                            Trace),
     quorate_tree_trace:delete(Trace).
 
 %% Internals: in callers
@@ -329,11 +344,16 @@ event({_, Pid, call, {erlang, send_after, _}, {probe, Alias}, _}, Before) ->
             end,
     Alias ! {Alias, {{self(), State#state.gaps}, events(Pid, State)}},
     put_events(Pid, #events{}, State);
+event({_, _, call, {'Elixir.Registry', lookup, _}, _, _}, #state{observers = None} = State)
+  when map_size(None) =:= 0 ->
+    State; % only for a watcher
 event(Event, #state{trace = Trace, observers = Observers} = State) ->
     Pid = element(2, Event),
     case {Event, quorate_tree_events:add(Event, events(Pid, State))} of
         {{_, _, send, _, _, _}, #events{sent = none}} when map_size(Observers) =:= 0 ->
-            ok = quorate_tree_trace:release(Pid, send, Trace), % it has inherited that flag
+            %% It has inherited that flag, or its watch has ended.
+            _ = quorate_tree_watches:is_routed(Pid, State#state.watches)
+                orelse quorate_tree_trace:release(Pid, send, Trace),
             State;
         {{_, _, exit, _, _}, #events{shut_down = none}} ->
             put_events(Pid, #events{}, State); % the next sweep may be after a million tasks

@@ -7,7 +7,7 @@
 
 -export([new/0, delete/1, patterns/0, put_patterns/2, delete_patterns/2]).
 -export([follow/3, release/3, is_following/2, probe/1, mark/1, mark/2, arguments/0]).
--export([tracer/2, has_session/1]).
+-export([tracer/2, has_session/1, effects/0, local_data/0, terminates/1]).
 
 -export_type([trace/0, pattern/0]).
 
@@ -23,6 +23,12 @@
                 {'Elixir.Registry', register}, {'Elixir.Registry', unregister}, {pg, join},
                 {pg, leave}, {net_kernel, monitor_nodes}, {erlang, monitor_node},
                 {'Elixir.Registry', update_value}, {'Elixir.Registry', unregister_match}]).
+-define(WRITES, [{file, [write_file]}, {'Elixir.Ecto.Repo.Queryable', [update_all, delete_all]},
+                 {'Elixir.Ecto.Repo.Schema',
+                  [insert, 'insert!', insert_all, update, 'update!', delete, 'delete!',
+                   insert_or_update, 'insert_or_update!']}]).
+-define(TABLE_WRITES, [insert, insert_new, update_counter, update_element]).
+-define(LOOKUPS, [lookup, whereis_name]).
 -define(TASKS, [async, async_nolink, start_child]).
 
 %% @doc Makes the calling process a tracer.
@@ -40,6 +46,38 @@ delete(_) -> ok.
 %% @doc Events have no arguments but those that these patterns add, since a state may be large.
 -spec patterns() -> [pattern()].
 patterns() -> waits() ++ cancellations() ++ work() ++ marks() ++ shutdowns() ++ others().
+
+%% @doc The patterns of a watched start. They aren't among {@link patterns/0}, because a debugger
+%% that takes one of them costs no timer.
+-spec effects() -> [pattern()].
+effects() ->
+    {Logger, Log} = ?LOG_FUNCTION,
+    Arities = lists:seq(0, 8),
+    [{Function, message(writes)} || {Module, Names} <- ?WRITES,
+                                    Function <- existing(Module, Names, Arities)]
+        ++ [{Function, message(monitors)}
+            || Function <- existing(pg, [monitor, monitor_scope], Arities)]
+        ++ [{Function, [{'_', [], [{return_trace}]}]}
+            || Function <- existing(Logger, [Log], Arities) ++ existing(telemetry, [execute], [3])].
+
+%% @doc Writes to tables and lookups are too frequent to be traced in production.
+-spec local_data() -> [pattern()].
+local_data() ->
+    Write = [{['$1' | lists:duplicate(N, '_')], [], [{message, {{'$1', {caller}}}}]}
+             || N <- [1, 2, 3]],
+    [{Function, Write} || Function <- existing(ets, ?TABLE_WRITES, [2, 3, 4])]
+        ++ [{Function, arguments()} || Function <- existing('Elixir.Registry', ?LOOKUPS, [1, 2])]
+        ++ [{Function, message(aliased)}
+            || Function <- existing('Elixir.Quorate.Tree.Registry', ?LOOKUPS, [1, 2])].
+
+%% @doc After a crash, these turn the tracing of sends on.
+-spec terminates([module()]) -> [pattern()].
+terminates(Modules) ->
+    Crash = {'_', [], [{enable_trace, send}, {message, crashed}, {exception_trace}]},
+    [{{Module, terminate, Arity},
+      [{[Reason | lists:duplicate(Arity - 1, '_')], [], []}
+       || Reason <- [normal, shutdown, {shutdown, '_'}]] ++ [Crash]}
+     || Module <- Modules, Arity <- [2, 3], erlang:function_exported(Module, terminate, Arity)].
 
 %% @doc Returns the match specification that reports arguments, caller and result.
 -spec arguments() -> [tuple()].
@@ -109,6 +147,8 @@ mark(_, _) -> ok.
 existing(Module, Names, Arities) ->
     [{Module, Name, Arity} || code:ensure_loaded(Module) =:= {module, Module}, Name <- Names,
                               Arity <- Arities, erlang:function_exported(Module, Name, Arity)].
+
+message(Atom) -> [{'_', [], [{message, Atom}]}].
 
 first_argument() -> [{['$1'], [], [{message, '$1'}]}, {['$1', '_'], [], [{message, '$1'}]}].
 
@@ -200,6 +240,7 @@ put_pattern(Function, Match, {_, Session}) ->
 %% These are called from within their modules.
 scope(?EXIT_FUNCTION) -> [local];
 scope({rand, _, _}) -> [local];
+scope({telemetry, _, _}) -> [local];
 scope(_) -> [].
 
 put_flags(Pid, IsOn, Flags, {Tracer, Session}) ->

@@ -1,0 +1,96 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Tells whose a process, table or registry outside of a tree is: the user's, a library's, or
+%% OTP's. The hints of watched starts and of `check/3' are only about the user's.
+-module(quorate_tree_outside).
+
+-export([is_client/2, is_users/1, is_users_code/2, is_system/1, is_table/2, registry/1, name/1]).
+
+-include("../quorate_tree_otp.hrl").
+
+%% Their tables hold no data of the user.
+-define(SYSTEM, [kernel, stdlib, elixir, logger, ex_unit, mix, quorate]).
+%% These belong to no application.
+-define(LOADERS, [code_server, erl_prim_loader, init]).
+
+%% @doc Takes the receiver of a message from a server of `Module'. A library, such as a pool of
+%% connections, gets the sender's pid with each request. A task gets that of its owner.
+-spec is_client(To :: term(), module()) -> boolean().
+is_client(To, _) when not is_pid(To) -> false;
+is_client(To, _) when node(To) =/= node() -> true;
+is_client(To, Module) ->
+    quorate_tree_name_table:address(To) =/= error
+        orelse is_process_alive(To) andalso quorate_process_kind:of_process(To) =/= task
+               andalso runs_users_code(To, Module).
+
+-spec is_users(pid()) -> boolean().
+is_users(Pid) ->
+    case {application:get_application(Pid), module(Pid)} of
+        {_, ?REGISTRY_PARTITION} -> false;
+        {{ok, Application}, _} -> not lists:member(Application, ?SYSTEM);
+        {undefined, _} -> not lists:member(name(Pid), ?LOADERS)
+    end.
+
+%% @doc Returns whether code belongs to the application of `Module', or to none.
+-spec is_users_code(Code :: module(), module()) -> boolean().
+is_users_code(Code, Module) ->
+    lists:member(application:get_application(Code),
+                 [undefined, application:get_application(Module)]).
+
+%% @doc Returns true for a process of OTP, Elixir or Quorate, and if it has exited.
+-spec is_system(pid()) -> boolean().
+is_system(Pid) when node(Pid) =/= node() ->
+    false;
+is_system(Pid) ->
+    case {is_process_alive(Pid), module(Pid)} of
+        {false, _} -> true;
+        {_, proc_lib} -> not is_users(Pid);
+        {_, Module} ->
+            quorate_tree_events:caller({Module, init, 1}) =/= user
+                orelse lists:member(application:get_application(Module),
+                                    [{ok, Application} || Application <- ?SYSTEM])
+    end.
+
+-spec is_table(ets:table(), Own :: [pid()]) -> boolean().
+is_table(Table, Own) ->
+    Owner = ets:info(Table, owner),
+    is_pid(Owner) andalso not lists:member(Owner, Own) andalso is_users(Owner).
+
+%% @doc Only a unique key can be a name. Phoenix.PubSub also dispatches on the other nodes.
+-spec registry(atom()) -> unique | duplicate | other.
+registry(Registry) -> registry('Elixir.Registry', Registry).
+
+%% @doc Returns the registered name of a process, or else the module of a server.
+-spec name(pid()) -> atom().
+name(Pid) when node(Pid) =/= node() ->
+    undefined;
+name(Pid) ->
+    case {process_info(Pid, registered_name), quorate_process_kind:of_process(Pid)} of
+        {{_, Name}, _} -> Name;
+        {_, server} -> module(Pid);
+        _ -> undefined
+    end.
+
+%% Internals
+
+module(Pid) -> element(1, proc_lib:translate_initial_call(Pid)).
+
+runs_users_code(Pid, Module) ->
+    case module(Pid) of
+        proc_lib -> process_info(Pid, registered_name) =:= [] orelse is_users(Pid);
+        Code -> is_users_code(Code, Module)
+    end.
+
+%% The module is a variable for xref and Dialyzer, which run without Elixir.
+registry(Module, Registry) ->
+    try Module:whereis_name({Registry, ?MODULE}) of
+        _ -> unique
+    catch
+        error:_ ->
+            try Module:meta(Registry, pubsub) of
+                error -> duplicate;
+                _ -> other
+            catch
+                error:_ -> other
+            end
+    end.

@@ -1,0 +1,73 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% A server like those of ct_plant, with `terminate' and without `handle_continue'. Also the tools
+%% for the tests of watched starts.
+-module(ct_watched).
+-compile([export_all, nowarn_export_all]).
+
+%% The server
+
+spec(Init) -> #{id => watched, start => {gen_server, start_link, [?MODULE, Init, []]}}.
+
+init(Init) -> {ok, Init()}.
+
+handle_call({join, _}, _, State) -> {reply, ok, State};
+handle_call(Request, From, State) -> ct_plant:handle_call(Request, From, State).
+
+handle_cast(Fun, State) -> {noreply, Fun(State)}.
+
+handle_info({Tag, Fun}, State) when is_function(Fun), is_atom(Tag) orelse is_reference(Tag) ->
+    {noreply, Fun(State)};
+handle_info(_, State) ->
+    {noreply, State}.
+
+terminate(Reason, #{terminate := Fun}) -> Fun(Reason);
+terminate(_, _) -> ok.
+
+%% The tools
+
+%% Creates a durable tree, on a node that knows no hint.
+start(Spec) -> start(Spec, #{}).
+
+start(Init, Options) when is_function(Init) ->
+    start(spec(Init), Options);
+start(Spec, Options) ->
+    ok = ct_trees:remove(),
+    ok = quorate_tree_watcher:await(),
+    true = ets:delete_all_objects(quorate_tree_hint_table),
+    ct_trees:create(Spec, #{tree => Options#{durable => true}}).
+
+%% Runs a function in the root.
+run(Fun) -> ct_trees:call([], fun(State) -> _ = Fun(), State end).
+
+advice() ->
+    ok = quorate_tree_watcher:await(),
+    _ = ct_trees:info(children), % the results of tasks have been handled
+    ok = quorate_tree_watcher:await(),
+    ct_trees:info(advice).
+
+reasons() -> lists:sort([Reason || #{reason := Reason} <- advice()]).
+
+%% Asserts the only hint, and that its message has these parts.
+says(Reason, Parts) ->
+    [#{reason := Reason, message := Message}] = advice(),
+    {[], _} = {[Part || Part <- Parts, string:find(Message, Part) =:= nomatch], Message},
+    ok.
+
+%% A server of the user outside of the tree.
+lobby() ->
+    _ = whereis(lobby) =:= undefined
+        andalso gen_server:start({local, lobby}, ?MODULE, fun() -> 0 end, []),
+    lobby.
+
+announce() -> gen_server:cast(lobby, fun(_) -> announced end).
+
+once(Fun) -> quorate_tree:restoring() orelse Fun().
+
+%% Loads a module whose function returns what its last argument returns.
+library(Module, Function, Arity) ->
+    Args = [{var, 1, '_'} || _ <- lists:seq(2, Arity)] ++ [{var, 1, 'Fun'}],
+    Body = {tuple, 1, [{call, 1, {var, 1, 'Fun'}, []}]},
+    {ok, _, Beam} = compile:forms([{attribute, 1, module, Module},
+                                   {attribute, 1, export, [{Function, Arity}]},
+                                   {function, 1, Function, Arity, [{clause, 1, Args, [], [Body]}]}]),
+    {Module, Beam, ""}.
