@@ -288,13 +288,17 @@ a_crash_report_lacks_the_state(Config) -> on_node(Config, fun() ->
     ?assertEqual(nomatch, string:find(Report, "password"))
 end).
 
-%% A few calls let the heap of a small server grow that far.
+%% A few calls leave that much garbage in the old heap of a small server.
 a_checkpoint_frees_the_heap(Config) -> on_node(Config, fun() ->
     create(),
     Root = call(fun erlang:self/0),
-    6000 = call(fun() -> length(lists:seq(1, 6000)) end),
+    call(fun() ->
+        List = lists:seq(1, 4000),
+        [erlang:garbage_collect(self(), [{type, minor}]) || _ <- [1, 2]],
+        length(List)
+    end),
     Words = fun() -> element(2, process_info(Root, total_heap_size)) end,
-    ?assert(Words() > 10000),
+    ?assert(Words() > 8000),
     ct_trees:save(),
     ?awaitMatch(true, Words() < 2000)
 end).
