@@ -22,6 +22,8 @@
 -define(SIBLINGS, 12).
 -define(SIBLINGS_MAX, 50).
 -define(WAITS_MAX, 20).
+-define(ADVICE_MAX, 10).
+-define(ADVICE_BYTES, 1200).
 -define(STATES_MAX, 20).
 -define(STATE_BYTES, (1 bsl 20)).
 -define(STATES_MS, 1000).
@@ -69,19 +71,21 @@ show(Description, Detail) ->
         #{children := Children, not_carried := NotCarried, set_aside := SetAside,
           rollbacks := Rollbacks} = Description,
         Restarts = lists:sum([count(map_get(restarts, Child)) || Child <- Children]),
-        [Timers, Monitors, Hints] = [maps:get(Key, Description, [])
-                                     || Key <- [timers, monitors, hints]],
+        [Timers, Monitors, Hints, Advice] = [maps:get(Key, Description, [])
+                                             || Key <- [timers, monitors, hints, advice]],
         Soonest = lists:sort(fun(#{at := A}, #{at := B}) -> A =< B end, Timers),
         #{children => children(Children, Detail),
           timers => [timer(Row, Detail) || Row <- lists:sublist(Soonest, ?WAITS_MAX)],
           monitors => [monitored(Row, Detail) || Row <- lists:sublist(Monitors, ?WAITS_MAX)],
           hints => [not_carried(Row, Detail) || Row <- lists:sublist(Hints, ?WAITS_MAX)],
+          advice => lists:map(fun advice/1, lists:sublist(Advice, ?ADVICE_MAX)),
           not_carried => [not_carried(Row, Detail) || Row <- lists:sublist(NotCarried, ?ROWS_MAX)],
           set_aside => [set_aside(Row, Detail) || Row <- lists:sublist(SetAside, ?ROWS_MAX)],
           counts => #{children => length(Children), not_carried => length(NotCarried),
                       set_aside => length(SetAside), restarts => count(Restarts),
                       rollbacks => count(Rollbacks), timers => length(Timers),
-                      monitors => length(Monitors), hints => length(Hints)}}
+                      monitors => length(Monitors), hints => length(Hints),
+                      advice => length(Advice)}}
     catch
         error:_ -> #{error => <<"malformed">>}
     end.
@@ -166,6 +170,14 @@ child(#{path := Path, module := Module, name := Name, type := Type, status := St
 not_carried(#{path := Path, module := Module, reason := Reason, field := Field} = Row, Detail) ->
     #{remedy := Remedy} = quorate_tree_report:problem(Path, Module, {Reason, Field}),
     (problem(Row, Detail))#{field => path(Field, ".", Detail), remedy => Remedy}.
+
+%% Likewise, only a message that this node has worded is shown.
+advice(#{module := Module, reason := Reason}) ->
+    true = lists:member(Reason, quorate_tree_config:hints()),
+    Own = [Message || #{reason := Same, message := Message}
+                          <- quorate_tree_hint_table:of_modules([Module]), Same =:= Reason],
+    #{module => label(Module, atoms), reason => Reason,
+      message => text(hd(Own ++ [quorate_tree_warning_text:in_general(Reason)]), ?ADVICE_BYTES)}.
 
 set_aside(#{size := Size} = Row, Detail) -> (problem(Row, Detail))#{size => count(Size)}.
 

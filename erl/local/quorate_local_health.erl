@@ -18,7 +18,7 @@ report() ->
                                               code_change_skipped, states_not_starting,
                                               trees_not_durable, sandboxes_starting,
                                               tree_init_skipped, boot_starts_failing,
-                                              timers_failing],
+                                              timers_failing, tree_hints],
                                      {Id, Text} <- element(2, maps:get(Name, Summary, {0, []}))],
     #{verdict => ok, member => local, findings => [], more => 0, notes => Notes}.
 
@@ -55,6 +55,12 @@ texts(tree_init_skipped) ->
       action => <<"The child runs without what its `init` has skipped.">>,
       advice => <<"Go back to the child's earlier id, or do that work with "
                   "`Quorate.Tree.run/3`.">>};
+texts(tree_hints) ->
+    #{meaning => <<"The code of a durable tree does something that a move, sleep or a crash would "
+                   "break.">>,
+      action => <<"The tree runs and is saved as usual.">>,
+      advice => <<"Make the change that the log and the `advice` of `Quorate.Tree.info/1` name. If "
+                  "the code is harmless, accept the hint with the setting `tree_accepts`.">>};
 texts(boot_starts_failing) ->
     #{meaning => <<"A `Quorate.Ensure` has not yet started its sandbox.">>,
       action => <<"It tries again every 2 s.">>,

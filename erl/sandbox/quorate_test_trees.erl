@@ -5,7 +5,8 @@
 %% until Quorate stops, and there are none without ExUnit.
 -module(quorate_test_trees).
 
--export([new/0, starting/1, inherit/0, created_in/1, crash/1, hinted/2, hints/1]).
+-export([new/0, starting/1, inherit/0, created_in/1, crash/1, is_testing/0]).
+-export([hinted/2, hints/1, hold_hints/0, release_hints/0]).
 
 -define(HINTS, quorate_test_tree_hints).
 
@@ -39,17 +40,35 @@ inherit({Callers, _}) -> _ = put('$callers', Callers), ok.
 created_in(Scope) ->
     [Id || is_testing(), [Id] <- ets:match(?MODULE, {'$1', '_', Scope})].
 
-%% @doc The log has only the first tree with a hint, but `strict_trees' judges each test by its own.
--spec hinted(quorate:id(), quorate_tree:advice()) -> ok.
-hinted(Id, Advice) ->
-    _ = is_testing() andalso ets:insert(?HINTS, {element(2, row(Id)), Advice}),
-    ok.
+%% @doc Notes each tree's hints, because `strict_trees' judges a test by its own trees. With `held'
+%% the hint stays out of the log.
+-spec hinted(quorate:id(), quorate_tree_hint_table:hint()) -> held | log.
+hinted(Id, Hint) ->
+    case is_testing() andalso ets:insert(?HINTS, {element(2, row(Id)), Hint})
+        andalso ets:member(?MODULE, holds_hints) of
+        true -> held;
+        false -> log
+    end.
 
-%% @doc Returns the hints about the trees that {@link created_in/1} lists.
--spec hints(Scope :: binary()) -> [quorate_tree:advice()].
+%% @doc Returns the messages about the trees that {@link created_in/1} lists, or about all.
+-spec hints(Scope :: binary() | '_') -> [binary()].
 hints(Scope) ->
-    lists:uniq(fun(Advice) -> maps:with([module, reason], Advice) end,
-               [Advice || is_testing(), {_, Advice} <- ets:lookup(?HINTS, Scope)]).
+    Hints = [Hint || is_testing(), [Hint] <- ets:match(?HINTS, {Scope, '$1'}),
+                     not quorate_tree_hint_table:is_cleared(Hint)],
+    Firsts = lists:uniq(fun(Hint) -> maps:with([name, reason], Hint) end, Hints),
+    lists:sort([Message || #{message := Message} <- Firsts]).
+
+%% @doc Returns true if hints weren't held before.
+-spec hold_hints() -> boolean().
+hold_hints() -> ets:insert_new(?MODULE, {holds_hints}).
+
+%% @doc Returns the messages of the suite that has ended, once.
+-spec release_hints() -> [binary()].
+release_hints() ->
+    Messages = hints('_'),
+    _ = is_testing() andalso ets:delete(?MODULE, holds_hints)
+        andalso ets:delete_all_objects(?HINTS),
+    Messages.
 
 %% @doc Kills a tree as the loss of its node would. Its processes are suspended first, so that none
 %% runs `terminate'.
@@ -58,6 +77,10 @@ crash(Wrapper) ->
     Pids = linked_below(Wrapper),
     lists:foreach(fun suspend/1, Pids),
     lists:foreach(fun(Pid) -> exit(Pid, kill) end, Pids).
+
+-spec is_testing() -> boolean().
+is_testing() ->
+    whereis('Elixir.ExUnit.Server') =/= undefined andalso ets:whereis(?MODULE) =/= undefined.
 
 %% Internals
 
@@ -73,9 +96,6 @@ suspend(Pid) ->
     try erlang:suspend_process(Pid)
     catch error:_ -> false % it has exited
     end.
-
-is_testing() ->
-    whereis('Elixir.ExUnit.Server') =/= undefined andalso ets:whereis(?MODULE) =/= undefined.
 
 remember(Id, IsNew) ->
     {Callers, Scope} = starter(),

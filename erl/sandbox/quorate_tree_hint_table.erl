@@ -6,9 +6,9 @@
 %% isolated tree, so that hint ends with its virtual machine.
 -module(quorate_tree_hint_table).
 
--export([new/0, add/3, clear/2, of_modules/1, all/0, summary/0]).
+-export([new/0, add/3, clear/2, is_open/1, is_cleared/1, of_modules/1, summary/0, code/1]).
 
--export_type([hint/0]).
+-export_type([hint/0, source/0]).
 
 %% `short' fits into a health note. `code' is the module's checksum.
 -type hint() :: #{name := binary(), reason := quorate_tree_config:hint(), code := binary(),
@@ -40,15 +40,22 @@ clear(Source, {Name, Reason}) ->
          || {Key, _, _} <- ets:match_object(?MODULE, {{Name, Reason, '_'}, Source, '_'})],
     ok.
 
--spec of_modules([module()]) -> [quorate_tree:advice()].
-of_modules(Modules) -> [Advice || #{module := Module} = Advice <- all(),
-                                  lists:member(Module, Modules)].
+-spec is_open({Name :: binary(), quorate_tree_config:hint(), Code :: binary()}) -> boolean().
+is_open(Key) ->
+    try lists:any(fun holds/1, ets:lookup(?MODULE, Key))
+    catch error:badarg -> false
+    end.
+
+-spec is_cleared(hint()) -> boolean().
+is_cleared(#{name := Name, reason := Reason, code := Code}) ->
+    lists:keymember(cleared, 2, ets:lookup(?MODULE, {Name, Reason, Code})).
 
 %% @doc Leaves out the hints of isolated trees.
--spec all() -> [quorate_tree:advice()].
-all() ->
+-spec of_modules([module()]) -> [quorate_tree:advice()].
+of_modules(Modules) ->
     [#{module => Module, reason => Reason, message => Message}
-     || {_, {module, Module}, #{reason := Reason, message := Message}} <- open()].
+     || {_, {module, Module}, #{reason := Reason, message := Message}} <- open(),
+        lists:member(Module, Modules)].
 
 %% @doc Returns the key for a keep-alive, as quorate_server_findings does.
 -spec summary() -> #{tree_hints => {pos_integer(), [{quorate:id(), binary()}]}}.
@@ -56,6 +63,14 @@ summary() ->
     case [{Id, Short} || {_, _, #{id := Id, short := Short}} <- open()] of
         [] -> #{};
         All -> #{tree_hints => {length(All), lists:sublist(All, ?EXAMPLES)}}
+    end.
+
+%% @doc Never loads the module, since the agent must not wait for the code server. A code reloader
+%% removes a module that has changed.
+-spec code(module()) -> binary().
+code(Module) ->
+    try erlang:get_module_info(Module, md5)
+    catch error:badarg -> <<"none">>
     end.
 
 %% Internals
@@ -66,18 +81,12 @@ has_room({isolated, _}) -> ets:info(?MODULE, size) < ?ROWS_MAX.
 
 open() ->
     try ets:tab2list(?MODULE) of
-        Rows -> lists:filter(fun is_open/1, Rows)
+        Rows -> lists:filter(fun holds/1, Rows)
     catch
         error:badarg -> [] % check/3 needs no application
     end.
 
-is_open({{_, Reason, Code}, {module, Module}, _}) ->
-    has_code(Module, Code) andalso not quorate_tree_config:accepts(Module, Reason);
-is_open({_, {isolated, Proxy}, _}) -> is_process_alive(Proxy);
-is_open({_, cleared, _}) -> false.
-
-%% The agent must not wait for the code server. A code reloader removes a module that has changed.
-has_code(Module, Code) ->
-    try erlang:get_module_info(Module, md5) =:= Code
-    catch error:badarg -> false
-    end.
+holds({{_, Reason, Code}, {module, Module}, _}) ->
+    code(Module) =:= Code andalso not quorate_tree_config:accepts(Module, Reason);
+holds({_, {isolated, Proxy}, _}) -> is_process_alive(Proxy);
+holds({_, cleared, _}) -> false.

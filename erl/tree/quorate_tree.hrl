@@ -41,6 +41,7 @@
          %% back, and includes the children that have no process yet.
          saved = none :: quorate_tree_value:entry() | {restore, quorate_tree_value:entry()} | none,
          is_saved = false :: boolean(),            % that entry has its reading, and no handles
+         saves = 0 :: non_neg_integer(),           % see quorate_tree_state_hints
          children = #{} :: #{Key :: term() => #proc{}},
          %% The children without a process: stopped, or absent from this release.
          others = #{} :: #{Key :: term() => quorate_tree_value:entry()},

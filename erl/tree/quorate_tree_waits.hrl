@@ -31,6 +31,7 @@
          older = none :: quorate_tree_ended:filter(), % those that don't fit into `ended'
          hints = [] :: [quorate_tree_value:problem()],
          demonitored = [] :: [reference()],
+         has_task = false :: boolean(),               % it has called `Task.async'
          generator = unchanged :: seeded | unseeded | unchanged,
          removed = #{} :: #{term() => integer()},     % when waits that aren't here were canceled
          history = #{} :: quorate_tree_init_timers:history(),

@@ -30,7 +30,7 @@ static const char fields[] =
 static const char tree_fields[] =
     "error counts children not_carried set_aside restarts rollbacks depth id "
     "module name type status more path field reason remedy size timers "
-    "monitors hints at message process saved_at";
+    "monitors hints advice at message process saved_at";
 
 static void answered(struct node *node, void *user, struct bytes worker,
                      struct bytes answer)

@@ -681,6 +681,13 @@
           "The child runs without what its `init` has skipped.",               \
           "Go back to the child's earlier id, or do that work with "           \
           "`Quorate.Tree.run/3`.")                                             \
+    CHECK(tree_hints, MEMBER, NOTE, 0,                                         \
+          "The code of a durable tree does something that a move, sleep or "   \
+          "a crash would break.",                                              \
+          "The tree runs and is saved as usual.",                              \
+          "Make the change that the log and the `advice` of "                  \
+          "`Quorate.Tree.info/1` name. If the code is harmless, accept the "   \
+          "hint with the setting `tree_accepts`.")                             \
     CHECK(boot_starts_failing, MEMBER, NOTE, 0,                                \
           "A `Quorate.Ensure` has not yet started its sandbox.",               \
           "It tries again every 2 s.",                                         \

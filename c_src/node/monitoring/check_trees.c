@@ -23,8 +23,8 @@ static void add_example(struct findings *findings, struct bytes worker,
     findings_add(findings, worker, "...%s", text + end);
 }
 
-static void add_trees(const struct node *node, struct findings *findings,
-                      enum server_problem_kind kind)
+static void add_counted(const struct node *node, struct findings *findings,
+                        enum server_problem_kind kind, const char *things)
 {
     const struct agent *agent;
     size_t position = 0;
@@ -37,10 +37,16 @@ static void add_trees(const struct node *node, struct findings *findings,
             add_example(findings, agent->worker, problem->examples[i]);
         }
         if (shown > 0 && problem->count > shown) {
-            findings_add(findings, agent->worker, "%llu trees in all",
-                         (unsigned long long)problem->count);
+            findings_add(findings, agent->worker, "%llu %s in all",
+                         (unsigned long long)problem->count, things);
         }
     }
+}
+
+static void add_trees(const struct node *node, struct findings *findings,
+                      enum server_problem_kind kind)
+{
+    add_counted(node, findings, kind, "trees");
 }
 
 void check_trees_not_carried(const struct node *node, struct findings *findings)
@@ -68,6 +74,11 @@ void check_trees_not_durable(const struct node *node, struct findings *findings)
 void check_tree_init_skipped(const struct node *node, struct findings *findings)
 {
     add_trees(node, findings, TREES_INIT_SKIPPED);
+}
+
+void check_tree_hints(const struct node *node, struct findings *findings)
+{
+    add_counted(node, findings, TREES_HINTED, "hints");
 }
 
 void check_boot_starts_failing(const struct node *node,

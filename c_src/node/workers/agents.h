@@ -66,6 +66,7 @@ enum server_problem_kind {
     TREES_LEFT_OUT,
     TREES_NOT_DURABLE,
     TREES_INIT_SKIPPED,
+    TREES_HINTED,
     BOOT_STARTS_FAILING,
     TREES_LOSING_STATE, /* plain sandboxes that need that option */
     SERVER_PROBLEM_KINDS,

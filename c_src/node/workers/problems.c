@@ -100,6 +100,7 @@ static int read_problems_of_trees(struct agent *agent, struct bytes body)
          AS_CALL(read_trees, &agent->servers[TREES_LOSING_STATE])},
         {"tree_init_skipped",
          AS_CALL(read_trees, &agent->servers[TREES_INIT_SKIPPED])},
+        {"tree_hints", AS_CALL(read_trees, &agent->servers[TREES_HINTED])},
         {"boot_starts_failing",
          AS_CALL(read_trees, &agent->servers[BOOT_STARTS_FAILING])},
     };

@@ -27,6 +27,8 @@ defmodule Quorate.Case do
     * `skip_pauses: true`: `await_tasks/1` repeats failed work at once, such as a job that `crash!/2`
       has interrupted.
     * `delete_trees: true`: the trees that the test has created are deleted when it ends.
+    * `strict_trees: true`: the test fails if a tree that it has created gets a
+      [hint](tree-hints.md). Otherwise hints are only printed after the suite.
 
   The other options are those of `ExUnit.Case`. After `use MyApp.DataCase` or another case template,
   write `use Quorate.Case` without them. Plain sandboxes and names are not isolated.
@@ -51,7 +53,7 @@ defmodule Quorate.Case do
 
     {own, options} =
       if Keyword.keyword?(options),
-        do: Keyword.split(options, [:clock, :delete_trees | Keyword.keys(@flags)]),
+        do: Keyword.split(options, [:clock, :delete_trees, :strict_trees | Keyword.keys(@flags)]),
         else: {[], options}
 
     imports = Quorate.Case.Imports.needed(__CALLER__, Quorate.Generated.helpers())
@@ -84,10 +86,13 @@ defmodule Quorate.Case do
     if :erlang.module_loaded(DBConnection), do: Quorate.Case.Finisher.start()
     scope = :quorate_server_table.scope()
     deletes = flag?(:delete_trees, Map.get(tags, :delete_trees, options[:delete_trees]))
+    is_strict = flag?(:strict_trees, Map.get(tags, :strict_trees, options[:strict_trees]))
 
     fn ->
+      hints = if is_strict, do: Quorate.Case.Trees.hints(scope), else: []
       if deletes, do: Enum.each(:quorate_test_trees.created_in(scope), &delete_quietly/1)
       clean_up.()
+      Quorate.Case.Trees.refuse!(hints)
     end
   end
 
@@ -139,6 +144,8 @@ defmodule Quorate.Case do
 
     with :timeout <- await(fn -> running!(id, kind).pid != pid end),
          do: raise("#{kind} #{id} did not restart in time")
+
+    if kind == :tree, do: :quorate_tree_watcher.await(), else: :ok
   end
 
   @doc "Puts a server or a tree to sleep, and waits for that. The next call loads its saved state."
@@ -261,6 +268,7 @@ defmodule Quorate.Case do
   defp target!(module, key) do
     if id = Quorate.Case.Trees.id(module, key) do
       :ok = Quorate.Case.Trees.carried!(id)
+      :ok = :quorate_tree_watcher.await()
       {:tree, id}
     else
       {:server, Quorate.Server.id({module, key})}

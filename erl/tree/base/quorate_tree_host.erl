@@ -5,7 +5,7 @@
 -module(quorate_tree_host).
 
 -export([new/1, own/0, started/2, write/3, tell/2, note/2, reply/3, name/1, processes/1]).
--export([is_isolated/0, fits/1, too_large/1, has_lease/1, has_failed_start/1, log_hint/2]).
+-export([is_isolated/0, fits/1, too_large/1, has_lease/1, has_failed_start/1, add_hint/3]).
 
 -export_type([host/0, event/0]).
 
@@ -104,11 +104,9 @@ note(Id, {init_skipped, Text}) ->
     finding(Id, init_skipped, Text);
 note(Id, {hint, Name, Reason, Code, Short, Message}) ->
     Hint = #{name => binary:copy(Name), reason => Reason, code => binary:copy(Code),
-             short => binary:copy(quorate_untrusted:text(Short, 255)), message => <<>>},
-    case quorate_tree_hint_table:add(Hint, {isolated, self()}, Id) of
-        true -> log_hint(Id, quorate_untrusted:text(Message, byte_size(Message)));
-        false -> ok
-    end;
+             short => binary:copy(quorate_untrusted:text(Short, 255)),
+             message => binary:copy(quorate_untrusted:text(Message, byte_size(Message)))},
+    add_hint(Id, Hint, {isolated, self()});
 note(_, {hint_cleared, Name, Reason}) ->
     quorate_tree_hint_table:clear({isolated, self()}, {Name, Reason});
 note(Id, {has_work, HasWork}) ->
@@ -128,9 +126,16 @@ note(Id, {NotCarried, SetAside, LeftOut, Wake, FailingTimer}) ->
     ok = finding(Id, tree, NotCarried),
     finding(Id, set_aside, SetAside).
 
--spec log_hint(quorate:id(), Message :: binary()) -> ok.
-log_hint(Id, Message) ->
-    logger:warning("quorate: hint for tree ~ts: ~ts", [quorate_log:text(Id), Message]).
+%% @doc On the worker: keeps a hint for health, and logs it if it is new.
+-spec add_hint(quorate:id(), quorate_tree_hint_table:hint(), quorate_tree_hint_table:source()) ->
+          ok.
+add_hint(Id, #{message := Message} = Hint, Source) ->
+    case {quorate_tree_hint_table:add(Hint, Source, Id), quorate_test_trees:hinted(Id, Hint)} of
+        {true, log} ->
+            logger:warning("quorate: hint for tree ~ts: ~ts", [quorate_log:text(Id), Message]);
+        _ ->
+            ok
+    end.
 
 %% @doc Returns the reply to a request. From inside, the worker refuses pids, functions and atoms
 %% that it doesn't know, so Quorate's own results come with a second form that has text in their

@@ -9,6 +9,7 @@
 -export([spawned_server/1, hide_registration/3, await_trace/1]).
 -export([send_interval/3, cancel_timer/2]).
 -export([vm/0, is_resource/1, socket/1, monitor_socket/1, tls_sockets/0, closed_port/0]).
+-export([is_async/1]).
 
 -include("../quorate_tree_otp.hrl").
 
@@ -39,6 +40,11 @@ spawned({gen, init_it, [_, _, self, _Name, Module, _, _]})
 spawned({gen, init_it, _}) -> server;
 spawned({'Elixir.Task.Supervised', _, _}) -> task;
 spawned({Module, Name, _}) -> {Module, Name}.
+
+%% @doc Returns whether this call begins a task that owes its caller a result.
+-spec is_async({module(), atom(), [term()]}) -> boolean().
+is_async({proc_lib, init_p, [_, _, Module, Name, Args]}) -> is_async({Module, Name, Args});
+is_async({Module, Name, _}) -> {Module, Name} =:= {'Elixir.Task.Supervised', reply}.
 
 %% @doc Returns the callback module and the ancestors of a server that was spawned with this call.
 -spec spawned_server({module(), atom(), [term()]}) -> {module(), [pid() | atom()]} | none.

@@ -5,7 +5,7 @@
 %% atoms, because whoever reads logs or health needn't have the right to see states. Pure.
 -module(quorate_tree_warning_text).
 
--export([message/3, short/2]).
+-export([message/3, short/2, in_general/1]).
 
 -export_type([evidence/0, effect/0]).
 
@@ -42,6 +42,10 @@ short(Module, Reason) ->
     Parts = [{value, Module}, " ", summary(Reason), " (", atom_to_list(Reason), ")"],
     quorate_untrusted:text(words(Syntax, Parts), 255).
 
+%% @doc For an isolated tree, whose own words may be anything.
+-spec in_general(quorate_tree_config:hint()) -> binary().
+in_general(Reason) -> words(elixir, ["It ", summary(Reason), ". The log has the details."]).
+
 %% Internals: what was seen, and why that is a problem
 
 seen(start_effect, Evidence) ->
@@ -65,8 +69,9 @@ seen(pg_monitor, _) ->
     ["calls ", {mfa, pg, monitor, 2}, " after init. That subscription isn't saved, so joins and "
      "leaves stop arriving after a move or sleep."];
 seen(founder, _) ->
-    "monitors a process from its start arguments in init, and has outlived it. init runs again "
-    "with the same arguments at each move and wake, so it will meet that dead process again.";
+    "monitors a process from its start arguments in init, and has gone on without it. init runs "
+    "again with the same arguments at each move and wake, and then gets a DOWN before the saved "
+    "state is back.";
 seen(monotonic_time, Evidence) ->
     ["keeps a monotonic time", field(Evidence), ". Each node has its own monotonic clock, so that "
      "value is wrong after a move or a restart of the node."];
@@ -144,9 +149,16 @@ change(terminate_effect, _) ->
 change(pg_monitor, _) ->
     ["Call ", after_start, " in init. In ", on_started, ", monitor the groups that the state lists "
      "again, and store the new references and members."];
-change(founder, _) ->
-    ["Wrap the monitor, and whatever else init does with that process, in ", guard,
-     ". The saved state brings its own monitors."];
+change(founder, #{guard := adapter}) ->
+    ["Call ", after_start, " in init, and make the monitor in ", on_started, ", if the restored "
+     "state still has that process."];
+change(founder, Evidence) ->
+    [case Evidence of
+         #{guard := no_name} -> ["Give this child a name, since ", restoring, " is always false "
+                                 "without one. "];
+         #{} -> []
+     end, "Skip the monitor, and whatever else init does with that process, if ", restoring,
+     " is true. The saved state brings its own monitors."];
 change(monotonic_time, _) ->
     ["Use ", system_time, " in place of ", monotonic_time, ", wherever that value is set or "
      "compared."];
@@ -155,8 +167,8 @@ change(ignored_down, _) ->
      "that it was running, and replace its reference."];
 change(state_from_database, #{module := Name}) ->
     ["Only if the database holds the whole state, mark the server as fresh with ", {fresh, Name},
-     ": nothing of it is saved then, not even timers. Otherwise call ", after_start, " in init, "
-     "and load the stored fields again in ", on_started, "."].
+     ": nothing of it is saved then, not even timers. An ETS table is no such database. Otherwise "
+     "call ", after_start, " in init, and load the stored fields again in ", on_started, "."].
 
 wrap(#{during := During}) when During =:= message; During =:= sibling ->
     ["wrap the line of init that sends this message in ", guard];
@@ -176,7 +188,7 @@ summary(terminate_effect) ->
     "shutdown";
 summary(pg_monitor) -> ["monitors a pg group after init, which a move ends; use ", after_start];
 summary(founder) ->
-    ["monitors a start argument that has exited, at each start; guard that with ", restoring];
+    ["monitors a start argument that has left, at each start; guard that with ", restoring];
 summary(monotonic_time) -> "keeps a monotonic time, which is wrong on another node; use system time";
 summary(ignored_down) -> ["may wait forever for an interrupted task; restart it with ", after_start];
 summary(state_from_database) ->

@@ -18,24 +18,12 @@
              quorate_tree_warning_text:evidence()) -> ok.
 report(none, Module, Reason, Evidence) ->
     (quorate_tree_checking:recorder())({Module, Reason, Evidence});
-report({Where, Id} = Host, Module, Reason, Evidence) ->
-    case {quorate_tree_config:accepts(Module, Reason), Where} of
-        {true, _} ->
-            ok;
-        {false, worker} ->
-            #{message := Message} = Hint = hint(Module, Reason, Evidence),
-            IsNew = quorate_tree_hint_table:add(Hint, {module, Module}, Id),
-            ok = quorate_test_trees:hinted(Id, #{module => Module, reason => Reason,
-                                                 message => Message}),
-            _ = IsNew andalso quorate_tree_host:log_hint(Id, Message),
-            ok;
-        {false, inside} ->
-            #{name := Name, code := Code, short := Short, message := Message} = Hint =
-                hint(Module, Reason, Evidence),
-            _ = is_open(Module, Reason)
-                orelse quorate_tree_host:tell({hint, Name, Reason, Code, Short, Message}, Host),
-            _ = quorate_tree_hint_table:add(Hint, {module, Module}, Id),
-            ok
+report(Host, Module, Reason, Evidence) ->
+    IsKnown = quorate_tree_config:accepts(Module, Reason)
+        orelse is_open(Module, Reason) andalso not quorate_test_trees:is_testing(),
+    case IsKnown of
+        true -> ok;
+        false -> add(Host, Module, hint(Module, Reason, Evidence))
     end.
 
 %% @doc Ends a hint that a later start has refuted, such as a restore without the effect.
@@ -48,23 +36,33 @@ clear({Where, _} = Host, Module, Reason) ->
     quorate_tree_hint_table:clear({module, Module}, {name(Module), Reason}).
 
 -spec is_open(module(), quorate_tree_config:hint()) -> boolean().
-is_open(Module, Reason) ->
-    lists:any(fun(#{reason := Open}) -> Open =:= Reason end,
-              quorate_tree_hint_table:of_modules([Module])).
+is_open(Module, Reason) -> quorate_tree_hint_table:is_open({name(Module), Reason, code(Module)}).
 
-%% @doc Words the first finding for each module and reason, unless a setting accepts it.
+%% @doc Words the first finding for each module and reason, unless a setting accepts it. A copy of
+%% the state in a table of the node looks like a database.
 -spec advice([finding()]) -> [quorate_tree:advice()].
 advice(Findings) ->
     [#{module => Module, reason => Reason,
        message => quorate_tree_warning_text:message(Module, Reason, Evidence)}
      || {Module, Reason, Evidence} <- lists:uniq(fun({Of, Why, _}) -> {Of, Why} end, Findings),
-        not quorate_tree_config:accepts(Module, Reason)].
+        not quorate_tree_config:accepts(Module, Reason),
+        Reason =/= state_from_database
+            orelse [Of || {Of, outside_table, _} <- Findings, Of =:= Module] =:= []].
 
 %% Internals
 
+add({worker, Id}, Module, Hint) ->
+    quorate_tree_host:add_hint(Id, Hint, {module, Module});
+add({inside, Id} = Host, Module, Hint) ->
+    #{name := Name, reason := Reason, code := Code, short := Short, message := Message} = Hint,
+    _ = quorate_tree_hint_table:add(Hint, {module, Module}, Id),
+    quorate_tree_host:tell({hint, Name, Reason, Code, Short, Message}, Host).
+
 hint(Module, Reason, Evidence) ->
-    #{name => name(Module), reason => Reason, code => Module:module_info(md5),
+    #{name => name(Module), reason => Reason, code => code(Module),
       short => quorate_tree_warning_text:short(Module, Reason),
       message => quorate_tree_warning_text:message(Module, Reason, Evidence)}.
 
 name(Module) -> quorate_untrusted:text(atom_to_binary(Module), 255).
+
+code(Module) -> quorate_tree_hint_table:code(Module).

@@ -6,7 +6,6 @@
 -export([of_children/1, of_fresh/2]).
 -export([of_states/1, of_calls/3, of_restores/3, pause/1, leaves/1]).
 
--define(YEAR_S, 31536000).
 -define(TOLERANCE_MS, 50).
 
 -type entries() :: [{quorate_tree:path(), quorate_tree_value:entry()}].
@@ -28,12 +27,11 @@ of_fresh(Children, Facts) ->
      || #{path := Path, module := Module, pid := Pid, status := fresh} <- Children,
         #{Pid := #{has_started := _} = Own} <- [Facts], sends(maps:with([init_sends], Own), Facts)].
 
-%% @doc The monotonic clock begins at a huge negative number, which no other value resembles.
 -spec of_states(entries()) -> [quorate_tree:problem()].
 of_states(Entries) ->
     [quorate_tree_report:problem(Path, Module, {monotonic_time, []})
      || {Path, #{module := Module} = Entry} <- Entries,
-        lists:any(fun is_monotonic/1,
+        lists:any(fun quorate_tree_state_hints:is_monotonic/1,
                   leaves([quorate_tree_handles:unpack(Part, #{})
                           || Part <- parts(Entry) ++ parts(maps:get(newer, Entry, #{}))]))].
 
@@ -84,12 +82,6 @@ leaves(Leaf) -> [Leaf].
 parts(Entry) ->
     quorate_tree_value:parts(Entry)
         ++ quorate_tree_item:terms(quorate_tree_waits_stored:items(Entry)).
-
-is_monotonic(Time) when is_integer(Time), Time < 0 ->
-    lists:any(fun(Unit) -> abs(Time div Unit - erlang:monotonic_time(second)) < ?YEAR_S end,
-              [1, 1000, 1000000, 1000000000]);
-is_monotonic(_) ->
-    false.
 
 is_in_tree(Pid, [#{pid := Root} | _]) ->
     lists:member(process_info(Pid, group_leader), [undefined, process_info(Root, group_leader)]).

@@ -169,9 +169,9 @@ check(#baseline{check = {File, Last}} = Baseline, State) ->
         Keys -> report(Keys, File, Baseline)
     end.
 
-%% What keeps a tree awake depends on other processes, and isn't saved.
+%% What keeps a tree awake depends on other processes. Neither that nor evidence is saved.
 differences(#{waits := OldWaits} = Old, #{waits := NewWaits} = New) ->
-    differences(Old, New, [stamp, waits]) ++ differences(OldWaits, NewWaits, [awake]).
+    differences(Old, New, [stamp, waits, evidence]) ++ differences(OldWaits, NewWaits, [awake]).
 
 differences(Old, New, Ignored) ->
     [Key || Key <- maps:keys(maps:merge(Old, New)) -- Ignored,

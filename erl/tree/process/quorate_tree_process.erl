@@ -10,13 +10,14 @@
 -export_type([first/0, reading/0, table_key/0, answer/0, job/0]).
 
 %% What a process was like after its `init'. `made' has its handles by their places.
+%% quorate_tree_state_hints adds what it has `hinted' at since.
 -type first() :: #{stamps := atomics:atomics_ref(), behaviour := gen_server | gen_statem | other,
                    made := [{term(), quorate_tree_terms:place(), quorate_tree_terms:type()}],
                    shape := quorate_tree_code:shape(), records := quorate_tree_code:records(),
                    hash := integer(), children := [pid()], after_start := boolean(),
                    hooked := Nanoseconds :: integer(), returned := integer(), ports := [port()],
                    tables => [{table_key(), ets:tid()}], state_name => term(), vsn => term(),
-                   timeouts => quorate_tree_otp:timeouts()}.
+                   timeouts => quorate_tree_otp:timeouts(), hinted => [term()]}.
 %% `body' is a map with `state', and possibly `dictionary', `links', `monitors', `trap_exit',
 %% `registered_name' and `canceled' timers. Anybody may change a public table, so its rows are not
 %% read here.
@@ -138,7 +139,8 @@ read(Rule, {durable, Mode}, State) ->
     #own{wrapper = Wrapper, first = #{stamps := Stamps}} = get(?KEY),
     ok = quorate_tree_activity:was_read(Reading, Wrapper, Stamps),
     ok = quorate_tree_crashes:was_read(),
-    Reading#{format => 3, body := {Bytes, quorate_tree_members:without(Handles), Words}};
+    quorate_tree_evidence:add_to(
+      Reading#{format => 3, body := {Bytes, quorate_tree_members:without(Handles), Words}});
 read(Rule, Mode, State) ->
     read(Rule, Mode, false, State).
 

@@ -52,6 +52,7 @@ verify(Procs) ->
 ask() ->
     ok = quorate_tree_trace:mark({asked, restoring}),
     _ = get(?AWAITS) =:= undefined andalso will_get_state() andalso put(?AWAITS, true),
+    ok = quorate_tree_evidence:asked(get(?AWAITS) =:= true),
     get(?AWAITS) =:= true.
 
 -spec restored() -> ok.

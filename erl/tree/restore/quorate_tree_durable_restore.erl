@@ -28,6 +28,7 @@ end_waits_of_init(All, _, #resumed{history = History, known = Given} = Resumed) 
     Replaced = quorate_tree_init_waits:ended(History, Awaited, Paired, Known),
     Ended = [Each || {Key, _} = Each <- Replaced, not is_map_key(Key, Joined)],
     _ = [cancel(Key, Wait) || {Key, Wait} <- Ended],
+    ok = quorate_tree_evidence:ended([Wait || {_, Wait} <- Ended]),
     Left = Known#known{waits = maps:without([Key || {Key, _} <- Ended], Waits)},
     Until = quorate_deadline:in(?KEY_MS),
     Join = fun(Place, Values, Acc) -> join(Place, Values, Until, Acc) end,

@@ -117,8 +117,8 @@ save(Path, #proc{kind = Kind, saved = Saved} = Proc, Inherited, Known) ->
         end,
     IsSaved = Problems =:= [] andalso not may_have_handles(Proc),
     All = Hints ++ hints(Proc) ++ absent(Next, element(3, Known)),
-    save_children(Path, Proc#proc{problems = Problems, hints = All, saved = Next,
-                                  is_saved = IsSaved}, Below, Known).
+    Updated = Proc#proc{problems = Problems, hints = All, saved = Next, is_saved = IsSaved},
+    save_children(Path, quorate_tree_state_hints:saved(Path, Updated), Below, Known).
 
 save_children(_, #proc{children = Children} = Proc, _, _) when map_size(Children) =:= 0 ->
     Proc;
@@ -215,9 +215,14 @@ contents(#proc{reading = Reading} = Proc, Earlier, Context) ->
                 _ -> maps:to_list(maps:with([body, timeouts], Reading))
             end,
     Add = fun(Part, Acc) -> add(Part, Earlier, Context, Acc) end,
-    lists:foldl(Add, {maps:merge(about_state(Proc, Entry), maps:with([format], Reading)),
+    lists:foldl(Add, {of_reading(Proc, about_state(Proc, Entry)),
                       maps:get(problems, Reading, []) ++ twins(Proc)},
                 Parts ++ map_get(tables, Reading)).
+
+of_reading(#proc{kind = server, reading = #{format := 3}, first = #{hash := Hash}}, Entry) ->
+    Entry#{format => 3, init_hash => Hash};
+of_reading(#proc{reading = Reading}, Entry) ->
+    maps:merge(Entry, maps:with([format], Reading)).
 
 about_state(#proc{kind = supervisor}, Entry) -> Entry;
 about_state(#proc{rule = {adapter, Adapter}, reading = #{is_like_state := true}} = Proc, Entry) ->

@@ -25,7 +25,8 @@ info(Tree, Rollbacks, Host) ->
       not_carried => quorate_tree_advice:for_tree(problems(Procs), Tree#tree.options),
       rollbacks => Rollbacks,
       hints => quorate_tree_advice:for_tree(hints(Procs, Tree) ++ rules(Tree), Tree#tree.options),
-      advice => quorate_tree_hint_table:of_modules([Of || {_, #proc{module = Of}} <- Procs]),
+      advice => [Each || quorate_tree_spec:is_durable(Tree#tree.options),
+                         Each <- quorate_tree_hint_table:of_modules(modules(Procs))],
       interrupted => interrupted(Procs, Tree),
       awake => [#{path => Path, module => Module, reason => Reason}
                 || {Path, #proc{module = Module} = Proc} <- Procs, Reason <- awake(Proc)],
@@ -105,6 +106,8 @@ log_rules(#tree{root = #proc{module = Root}} = Tree, Host) ->
     quorate_tree_rules:log_missing(quorate_tree_walk:list(Tree)).
 
 %% Internals
+
+modules(Procs) -> lists:usort([Module || {_, #proc{module = Module}} <- Procs]).
 
 interrupted(Procs, #tree{interrupted = Others}) ->
     [Report#{path => Path, module => Module}
@@ -377,7 +380,8 @@ remedy(too_many, [What]) ->
     ["it has too many ", string:replace(word(What), "_", " ", all), " to track, so a move may "
      "repeat some; use fewer, or give it an adapter"];
 remedy(exits_before_restore, _) ->
-    "it exits before its state is restored; start that work with Quorate.Tree.send_after/2";
+    "it exits before its state is restored; skip that work if Quorate.Tree.restoring?/0 is true, "
+    "or start it with Quorate.Tree.send_after/2";
 remedy(sends_before_restore, _) ->
     "it sends messages before its state is restored, at each start; start that work with "
     "Quorate.Tree.after_start/1";

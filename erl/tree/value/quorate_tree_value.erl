@@ -33,6 +33,7 @@
         #{module := module(),
           name => term(),
           hash => integer(),                    % of its first state; only without an id
+          init_hash => integer(),               % the same, for each server of a durable tree
           code => integer(), vsn => term(), shape => quorate_tree_code:shape(),
           records => quorate_tree_code:records(),
           adapter_code => integer(),            % only if its value has the shape of the state

@@ -38,6 +38,13 @@ add({_, _, call, {'Elixir.Registry', lookup, _}, {[Registry, _], Caller}, _}, Ev
         user -> hint({local_dispatch, [Registry]}, Events);
         _ -> Events
     end;
+add({_, _, spawn, _, Call, _}, Events) ->
+    case quorate_tree_runtime:is_async(Call) of
+        true -> Events#events{has_task = true};
+        false -> Events
+    end;
+add({_, _, return_from, {?TASK_SUPERVISOR, async, _}, _, _}, Events) ->
+    Events#events{has_task = true};
 add({_, _, call, ?LOOP_FUNCTION, Loop, _}, Events) ->
     Events#events{loop = quorate_tree_otp:loop(Loop)};
 add({_, _, call, Function, {Args, Caller}, Now}, #events{calls = Calls} = Events)

@@ -331,6 +331,8 @@ add_events(#events{waits = New, removed = Removed, ended = Ended} = Events,
            #known{waits = Waits} = Known) ->
     ok = quorate_tree_members:remove(Removed),
     Gone = maps:intersect(Removed, Waits),
+    ok = quorate_tree_evidence:ended(maps:values(Gone)),
+    _ = Events#events.has_task andalso quorate_tree_evidence:started_task(),
     Cancel = fun(Key, Wait, Acc) -> quorate_tree_events:canceled(Wait, map_get(Key, Removed), Acc)
              end,
     Undone = [{init_repeats, []} || Wait <- maps:values(Gone), returns(Wait, Known)],
@@ -420,6 +422,7 @@ without_ended(Running, #known{waits = Seen, history = History} = Known) ->
     Fired = [Each || {_, #wait{how = behaviour}} = Each <- maps:to_list(Seen), is_in_mailbox(Each)],
     Waits = maps:from_list(Running ++ Fired),
     Gone = maps:without(maps:keys(Waits), Seen),
+    _ = map_size(Gone) > 0 andalso quorate_tree_evidence:ended(maps:values(Gone)),
     Now = erlang:monotonic_time(nanosecond),
     Known#known{waits = Waits, ended = references(Gone) ++ Known#known.ended,
                 dead_monitors = dead_monitors(Gone, quorate_tree_members:ended(), Known),

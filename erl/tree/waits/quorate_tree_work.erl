@@ -45,7 +45,9 @@ read(Running, {Links, Mail}, #known{durable = #{links := FirstLinks, sockets := 
                end,
     Holders = [Pid || Pid <- Data, #{Pid := {Began, _}} <- [Rows], Began > Known#known.hooked]
         ++ (quorate_tree_work_table:detached(self()) -- map_get(made, Known#known.durable)),
-    {lists:map(Describe, Handles) ++ requests(Running),
+    Work = lists:map(Describe, Handles),
+    ok = quorate_tree_evidence:saw_work(Work, results()),
+    {Work ++ requests(Running),
      lists:usort([{spawned_holder, []} || Pid <- Holders, not is_map_key(Pid, Linked)])}.
 
 %% @doc Returns whether the target of a link or monitor is work of the calling server, or has ended.

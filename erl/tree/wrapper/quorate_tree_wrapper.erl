@@ -37,6 +37,7 @@ start_link(Start, Options, Stored, Host) ->
 init(Parent, Start, Given, Stored, Host) ->
     Options = quorate_tree_carry:at_start(Given, Stored),
     _ = process_flag(trap_exit, true),
+    ok = quorate_tree_after_suite:register(),
     {ok, Empty} = quorate_tree_value:open(undefined),
     Origin = maps:get(origin, Options, #{}),
     New = #wrapper{parent = Parent, host = Host, start = Start, saved = Empty,
@@ -92,6 +93,10 @@ loop(#wrapper{parent = Parent, control = Control} = Before) ->
             rest(job_ended(Ref, Reason, Wrapper));
         {?TAG, {handled, Stamp}} ->
             rest(quorate_tree_changes:note(Stamp, Wrapper));
+        {?TAG, {hint, Notice}} ->
+            ok = quorate_tree_state_hints:report(Notice, Wrapper#wrapper.start,
+                                                 Wrapper#wrapper.host),
+            rest(Wrapper);
         {?TAG, {checkpointed, Value, Version}} ->
             rest(quorate_tree_changes:checkpointed(Value, Version, Wrapper));
         Message ->

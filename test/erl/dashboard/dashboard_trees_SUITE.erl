@@ -24,7 +24,7 @@ suite() -> [{timetrap, {minutes, 5}}].
 
 all() ->
     [failed_starts_are_in_the_headline, a_tree_is_drawn, the_page_wakes_nothing, an_isolated_tree,
-     local_mode, a_large_tree_is_cut, a_malformed_description_is_refused].
+     hints_are_shown, local_mode, a_large_tree_is_cut, a_malformed_description_is_refused].
 
 init_per_suite(Config) -> ct_dashboard_shop:start(dashboard_trees, <<"trees.exs">>, Config).
 
@@ -99,6 +99,19 @@ an_isolated_tree(Config) ->
                 [<<"root">>, <<"a">>, <<"b">>]),
     ?assertMatch(#{<<"details">> := #{<<"states">> := []}},
                  api(Config, ?STATES, "tree-terms?id=confined")).
+
+hints_are_shown(Config) ->
+    on(Config, caller, fun() ->
+        Spec = {ct_plant, start_link, [#{since => erlang:monotonic_time()}]},
+        {ok, _} = quorate:create_sandbox(timed, Spec, #{tree => #{durable => true},
+                                                        timeout => ?WAIT_MS})
+    end),
+    B = open(Config, ?MEMBER, "sandbox?id=timed"),
+    true = await(B, "texts('.advice td').join().includes('a monotonic time in the field since')"),
+    screenshots(B, "advice"),
+    #{advice := [#{message := Message}]} =
+        show(#{advice => [#{module => <<"isolated">>, reason => founder, message => ?KEY}]}),
+    ?assertMatch(<<"It monitors a start argument", _/binary>>, Message).
 
 local_mode(Config) ->
     on(Config, local, fun() -> create(laptop, ?SESSION, []) end),

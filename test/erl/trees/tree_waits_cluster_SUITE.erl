@@ -31,7 +31,8 @@ groups() ->
      {restores, [], [a_restored_sleeper_counts_its_time_once, backups]},
      {holds, [], [restores_hold_overdue_timers]},
      {takeovers, [], [a_takeover]},
-     {durable, [], [work_on_the_old_node, work_on_another_node, a_durable_tree, durable_backups]},
+     {durable, [], [work_on_the_old_node, work_on_another_node, a_durable_tree, durable_backups,
+                    hints_reach_health]},
      {durable_takeovers, [], [a_durable_takeover]},
      {finished_takeovers, [], [a_takeover_of_a_finished_tree]}].
 
@@ -61,6 +62,26 @@ moves_and_drains(Config) -> on_workers(Config, fun([First, Second]) ->
          ?assertEqual([{canceled, tick, true} | lists:seq(1, 20)]
                       ++ [{canceled, x, true}, {canceled, tick, false}], state(a))
      end || Isolation <- [false, ?ISOLATED]]
+end).
+
+%% The worker doesn't have the code of an isolated tree, so that hint ends with the tree.
+hints_reach_health(Config) -> on_workers(Config, fun(_) ->
+    Notes = fun() -> [Detail || #{name := tree_hints, detail := Detail}
+                                    <- map_get(notes, quorate:perform_health_check())] end,
+    Hinted = fun(Isolation) ->
+        create(ct_plant:server(root, #{since => erlang:monotonic_time(millisecond)}),
+               #{tree => ?DURABLE, isolation => Isolation}),
+        ?awaitMatch([#{reason := monotonic_time, message := <<"ct_plant keeps", _/binary>>}],
+                    ct_trees:info(advice)),
+        ?awaitMatch([<<"ct_plant keeps a monotonic time", _/binary>>], Notes())
+    end,
+    Hinted(?ISOLATED),
+    ok = ct_trees:remove(),
+    ?awaitMatch([], Notes()),
+    Hinted(false),
+    Accepted = #{ct_plant => [monotonic_time]},
+    _ = erpc:multicall([node() | nodes()], application, set_env, [quorate, tree_accepts, Accepted]),
+    ?awaitMatch([], Notes())
 end).
 
 an_evicted_tree_wakes(Config) -> on_workers(Config, fun(_) ->

@@ -43,6 +43,7 @@ const CHECKS = {
   budget_exceeded: ['A sandbox exceeds its budget', 'violations', 'quorate violations'],
   server_calls_raising: ['Calls to MODULE keep raising', 'servers'],
   timers_failing: ['Timers keep failing', 'servers?sort=timers_failing'],
+  tree_hints: ['A move would break a tree'],
   servers_not_loading: ['Servers can’t load their states', 'servers'],
   states_not_starting: ['Saved states fail to start on NODE'],
   workers_apart: ['NODE can’t connect to other workers'],

@@ -71,6 +71,8 @@ export function treeCards({status, details, read}) {
       stat('Set aside', count(counts.set_aside), 'States that no child has')),
     ['not_carried', 'hints'].map((key) => counts[key] > 0 && list(details, key, '',
       [child, ['Field', (row) => code(row.field) || none()], reason, ['Remedy', (row) => prose(row.remedy), 'wide']])),
+    counts.advice > 0 && list(details, 'advice', '',
+      [['Module', (row) => code(row.module)], reason, ['What a move would break', (row) => prose(row.message), 'wide']]),
     counts.set_aside > 0 && list(details, 'set_aside', '',
       [child, reason, ['Size', (row) => bytes(row.size), 'number']],
       muted(h('code', 'Quorate.Tree.discard/2'), ' deletes a state')),

@@ -51,6 +51,25 @@ defmodule Quorate.Case.Trees do
     end
   end
 
+  @doc "Returns the hints about the trees of a test. A reading shows what no save has seen yet."
+  @spec hints(binary()) :: [String.t()]
+  def hints(scope) do
+    for id <- :quorate_test_trees.created_in(scope),
+        match?({:ok, %{status: :running}}, Quorate.sandbox(id)),
+        do: Quorate.Tree.info(id)
+
+    :ok = :quorate_tree_watcher.await()
+    :quorate_test_trees.hints(scope)
+  end
+
+  @doc "Fails a test with `strict_trees`."
+  @spec refuse!([String.t()]) :: :ok
+  def refuse!([]), do: :ok
+
+  def refuse!(hints) do
+    raise Enum.join(["strict_trees: a move would break a tree of this test" | hints], "\n\n")
+  end
+
   defp report!(_id, []), do: :ok
 
   defp report!(id, problems) do
