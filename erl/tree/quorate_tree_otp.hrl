@@ -23,3 +23,5 @@
 -define(TASK_SUPERVISOR, 'Elixir.Task.Supervisor').
 %% It calls the handlers of the log, in the process that logs. Its arity depends on the release.
 -define(LOG_FUNCTION, {logger_backend, log_allowed}).
+-define(IS_REPORTER(Module, Name),
+        ({Module, Name} =:= ?LOG_FUNCTION orelse {Module, Name} =:= {telemetry, execute})).

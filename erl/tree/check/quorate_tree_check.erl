@@ -12,6 +12,7 @@
 -import(quorate_tree_hints, [leaves/1]).
 
 -define(STEP_MS, 60000).
+-define(NAME_MS, 1000).
 %% For children that a timer of `init' starts.
 -define(SETTLE_MS, 100).
 -define(TIMERS, [{erlang, send_after}, {erlang, start_timer}, {timer, send_interval},
@@ -57,15 +58,16 @@ run({_, Options} = Tree, {Child, Sandbox}, Exercise) ->
     try
         element(1, quorate_tree_config:read()) =:= ok orelse throw({?MODULE, {badarg, tree_rules}}),
         [{First, OfInit}, {Second, _}] = [first_states(Tree) || _ <- [1, 2]],
-        {{Report, Value, Watched, Info}, Facts} =
-            observed(Tree, undefined,
-                     fun(Wrapper, Observer) -> exercise(Wrapper, Observer, Tree, Exercise) end),
+        {{Report, Value, Watched, Info}, Facts} = exercised(Tree, Exercise),
         %% `terminate' runs after the last save, so a buffer that it flushes is flushed again.
         Flushes = [quorate_tree_report:problem(Path, Module, {terminate_sends, []})
                    || #{path := Path, module := Module, pid := Pid} <- Watched,
                       #{Pid := #{terminate_sends := true}} <- [Facts]],
         {Third, _} = first_states(Tree),
-        Outside = quorate_tree_sources:of_first_states(First, Second, Third, Options),
+        %% A copy in a table of this node looks like a database, but `fresh' would lose the state.
+        Outside = [Hint || not lists:any(fun is_outside_table/1, map_get(warnings, Report)),
+                           Hint <- quorate_tree_sources:of_first_states(First, Second, Third,
+                                                                        Options)],
         Around = quorate_tree_neighbors:hints(Info, Child, Sandbox, Options),
         {Last, OfRestores, Refuted} = restore_twice(Tree, Value),
         #{not_carried := Problems, warnings := Found, hints := Hints} = Report,
@@ -80,6 +82,18 @@ run({_, Options} = Tree, {Child, Sandbox}, Exercise) ->
                      hints := quorate_tree_advice:ranked(All) -- (Shown ++ Refuted)}}
     catch
         throw:{?MODULE, Reason} -> {error, Reason}
+    end.
+
+is_outside_table(#{reason := Reason}) -> Reason =:= outside_table.
+
+exercised(Tree, Exercise) ->
+    try observed(Tree, undefined, fun(Pid, Observer) -> exercise(Pid, Observer, Tree, Exercise) end)
+    catch
+        throw:{?MODULE, {ended, _}} = Ended ->
+            logger:warning("quorate: check/3 has no state to save and restore, because the root "
+                           "has exited during the exercise; end the exercise before the step that "
+                           "stops the root"),
+            throw(Ended)
     end.
 
 %% Returns the states after `init', and hints. Only the very first start may show an outside child.
@@ -170,6 +184,10 @@ with_tree({Start, Options}, Stored, Prepare, Fun) ->
             ok = end_all(Leader),
             throw({?MODULE, {start_failed, timeout}})
         end
+    catch
+        throw:{?MODULE, {ended, noproc}} ->
+            Parent ! {exit_reason, self()},
+            receive {Parent, {exited, Why}} -> throw({?MODULE, {ended, Why}}) end
     after
         Parent ! stop,
         receive {'DOWN', Ref, process, _, _} -> ok end
@@ -181,8 +199,12 @@ parent(Caller, Leader, Args) ->
     true = group_leader(Leader, self()),
     Started = apply(quorate_tree_wrapper, start_link, Args),
     Caller ! {self(), Started},
-    receive stop -> ok; {'DOWN', Ref, process, _, _} -> ok end,
-    case Started of
+    Running = receive
+                  stop -> Started;
+                  {'DOWN', Ref, process, _, _} -> Started;
+                  {exit_reason, Caller} -> tell_exit(Caller, Started)
+              end,
+    case Running of
         {ok, Wrapper} ->
             true = exit(Wrapper, shutdown),
             receive {'EXIT', Wrapper, _} -> ok after 5000 -> ok end;
@@ -190,6 +212,10 @@ parent(Caller, Leader, Args) ->
             ok
     end,
     end_all(Leader).
+
+tell_exit(Caller, {ok, Wrapper}) ->
+    receive {'EXIT', Wrapper, Reason} -> Caller ! {self(), {exited, Reason}} end,
+    exited.
 
 end_all(Leader) ->
     ok = quorate_process_tree:reap_all([{[], Leader}], []),
@@ -267,7 +293,8 @@ deferred_replies(Children, {_, Options}) ->
         quorate_tree_replies:blocks_saves(quorate_tree_hook:replies(Pid), Options)].
 
 %% A twin has the same arguments, so it may also collide in names that they determine.
-twin({{_, _, Args}, _} = Tree, Module, Children) ->
+twin({{_, _, Args}, _} = Tree, Module, Listed) ->
+    Children = lists:map(fun with_name/1, Listed),
     Given = leaves(Args),
     Fresh = [[root | Path] || #{path := Path, status := fresh} <- Children],
     Fixed = [quorate_tree_report:problem(Path, Of, {fixed_name, [Name]})
@@ -282,6 +309,19 @@ twin({{_, _, Args}, _} = Tree, Module, Children) ->
         false ->
             Fixed
     end.
+
+%% A tree never asks a fresh server for its name, since that server may block.
+with_name(#{status := fresh, name := undefined, pid := Pid} = Child) when node(Pid) =:= node() ->
+    try
+        case quorate_process_kind:of_process(Pid) of
+            server -> Child#{name := quorate_tree_otp:name(Pid, ?NAME_MS)};
+            _ -> Child
+        end
+    catch
+        exit:_ -> Child
+    end;
+with_name(Child) ->
+    Child.
 
 is_derived(Name, Given) ->
     lists:any(fun(Leaf) ->

@@ -27,6 +27,7 @@
 -define(STARTS, [{supervisor, start_child}, {'Elixir.DynamicSupervisor', start_child}]).
 -define(LOOKUPS, [{erlang, whereis}, {global, whereis_name}]).
 -define(IS_LOOKUP(Name), (Name =:= whereis orelse Name =:= whereis_name orelse Name =:= lookup)).
+-define(DRIVERS, ["Ecto", "DBConnection", "Postgrex", "MyXQL", "Tds", "Mongo"]).
 -define(LIST_MAX, 1000).
 
 -spec start() -> pid().
@@ -75,7 +76,7 @@ patterns() ->
     for([{erlang, monotonic_time}, {erlang, is_process_alive} | ?SETTINGS ++ ?STARTS ++ ?LOOKUPS],
         quorate_tree_trace:arguments())
         ++ for([{quorate_tree_local_keys, holder}], [{[{key, '_', '_'}], [], []}])
-        ++ for([?LOG_FUNCTION], [{'_', [], [{return_trace}]}])
+        ++ quorate_tree_trace:reporters()
         ++ for(?CLOCKS, Caller)
         ++ quorate_tree_trace:local_data().
 
@@ -176,10 +177,11 @@ note({_, _, call, {Module, _, _}, {Args, _}, _}, Own) when Module =:= applicatio
 note({_, _, return_from, {Module, _, _}, Value, _}, #{setting := Of} = Own)
   when Module =:= application orelse Module =:= os, not is_map_key(restored, Own) ->
     add(settings, {Of, Value}, Own);
-note({_, _, call, {ets, _, _}, {Table, _}, _}, Own) when is_atom(Table); is_reference(Table) ->
-    case is_early(Own) of
-        true -> add(tables, Table, add(early_tables, Table, Own));
-        false -> add(tables, Table, Own)
+note({_, _, call, {ets, _, _}, {Table, Caller}, _}, Own) when is_atom(Table); is_reference(Table) ->
+    case {is_driver(Caller), is_early(Own)} of
+        {true, _} -> Own;
+        {false, true} -> add(tables, Table, add(early_tables, Table, Own));
+        {false, false} -> add(tables, Table, Own)
     end;
 %% A test often has no subscriber, so no message shows this broadcast.
 note({_, _, call, {'Elixir.Registry', dispatch, _}, Registry, _}, Own)
@@ -187,8 +189,8 @@ note({_, _, call, {'Elixir.Registry', dispatch, _}, Registry, _}, Own)
     add(early_sends, whereis(Registry), Own);
 note(Event, Own) when element(3, Event) =:= call, element(2, element(4, Event)) =:= terminate ->
     Own#{terminates => true};
-note({_, _, call, {Module, Name, _}, _}, Own) when {Module, Name} =:= ?LOG_FUNCTION ->
-    Own#{skips => ?LOG_FUNCTION}; % its handlers read settings and clocks, and send messages
+note({_, _, call, {Module, Name, _}, _}, Own) when ?IS_REPORTER(Module, Name) ->
+    Own#{skips => {Module, Name}}; % its handlers read settings and clocks, and send messages
 note({_, _, call, {pg, Name, _}, {_, {quorate_tree_subscriptions, _, _}}, _}, Own) ->
     Own#{skips => {pg, Name}}; % Quorate itself leaves or joins the group
 note({_, _, call, {pg, leave, _}, _, _}, #{terminates := true} = Own) ->
@@ -247,6 +249,15 @@ early_send({_, _, send, Message, To, _}, Own) ->
 is_internal({{quorate_freeze, _, _}, _}) -> true;
 is_internal({Tag, _}) -> is_reference(Tag) orelse is_list(Tag); % a reply
 is_internal(_) -> false.
+
+%% The user's application owns their tables, but these hold only queries and connections.
+is_driver({Module, _, _}) ->
+    case string:split(atom_to_list(Module), ".", all) of
+        ["Elixir", Library | _] -> lists:member(Library, ?DRIVERS);
+        _ -> false
+    end;
+is_driver(_) ->
+    false.
 
 is_io({io_request, _, _, _}) -> true;
 is_io(_) -> false.

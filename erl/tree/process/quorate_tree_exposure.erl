@@ -10,7 +10,8 @@
 
 %% `callers' are kept only for `check/3', and `skip' counts down to the next call that is examined.
 -type exposure() :: #{own_pid => true, references => [reference()], is_bypassed => true,
-                      callers => [{pid(), Request :: term()}], skip => non_neg_integer()}.
+                      callers => [{pid(), Request :: term()}], skip => non_neg_integer(),
+                      has_warned => true}.
 
 -define(KEY, '$quorate_tree_exposure').
 %% Each reply is searched, so only this many of its terms are.
@@ -37,8 +38,8 @@ event(Call, Event, Wrapper) ->
 -spec read(IsDurable :: boolean()) -> exposure().
 read(IsDurable) ->
     ok = case {quorate_tree_names:surroundings(), IsDurable} of
-             {check, _} -> keep(maps:merge(#{callers => []}, own()));
-             {_, true} -> keep(maps:merge(#{skip => 0}, own()));
+             {check, _} -> keep(warn(maps:merge(#{callers => []}, own()), IsDurable));
+             {_, true} -> keep(warn(maps:merge(#{skip => 0}, own()), true));
              {_, false} -> ok
          end,
     own().
@@ -72,16 +73,20 @@ replied(Handles, Caller, Own) ->
         false -> keep(lists:foldl(fun add/2, Own, Handles))
     end.
 
-add(Ref, Own) when is_reference(Ref) ->
-    Own#{references => recent([Ref | maps:get(references, Own, [])])};
-add(_, #{own_pid := true} = Own) ->
-    Own;
-add(_, Own) ->
+add(Pid, Own) when Pid =:= self() ->
+    warn(Own#{own_pid => true}, quorate_tree_waits_read:is_durable());
+add(Ref, Own) ->
+    Own#{references => recent([Ref | maps:get(references, Own, [])])}.
+
+%% A new server learns only at its first reading that its tree is durable.
+warn(#{own_pid := true} = Own, true) when not is_map_key(has_warned, Own) ->
     {Module, _, _} = proc_lib:translate_initial_call(self()),
-    _ = quorate_tree_waits_read:is_durable() andalso not quorate_tree_after_start:is_used(self())
-        andalso quorate_tree_warnings:report(quorate_tree_host:own(), Module, pid_handed_out,
-                                             #{effect => reply}),
-    Own#{own_pid => true}.
+    _ = quorate_tree_after_start:is_used(self()) orelse quorate_tree_after_start:is_waiting()
+        orelse quorate_tree_warnings:report(quorate_tree_host:own(), Module, pid_handed_out,
+                                            #{effect => reply}),
+    Own#{has_warned => true};
+warn(Own, _) ->
+    Own.
 
 %% A copy of the whole state is for display, even though it has the references of timers.
 handles([Term | Rest], State, Left) when Left > 0 ->

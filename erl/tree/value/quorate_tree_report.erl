@@ -273,8 +273,9 @@ remedy(reads_configuration, _) ->
     "init reads the configuration, but a restore brings the saved value back; name its field in "
     "the rule {:from_init, fields} of the setting tree_rules";
 remedy(state_from_outside, _) ->
-    "init seems to load data that the tree changes elsewhere; if a store that all nodes share has "
-    "the whole state, mark the child as fresh, or else a restore puts an older copy over it";
+    "init seems to load data that the tree changes elsewhere, and a restore puts an older copy "
+    "over it; mark the child as fresh only if a shared database has the whole state, or else load "
+    "that data with Quorate.Tree.after_start/1";
 remedy(state_too_large, _) ->
     "nothing is saved, because it takes over 64 MiB when shared terms count for each use; keep "
     "less, or mark it as fresh";
@@ -383,8 +384,9 @@ remedy(exits_before_restore, _) ->
     "it exits before its state is restored; skip that work if Quorate.Tree.restoring?/0 is true, "
     "or start it with Quorate.Tree.send_after/2";
 remedy(sends_before_restore, _) ->
-    "it sends messages before its state is restored, at each start; start that work with "
-    "Quorate.Tree.after_start/1";
+    "it sends messages or calls before its state is restored, at each start; unless they only "
+    "read, start that work with Quorate.Tree.after_start/1, or in a durable tree guard it with "
+    "Quorate.Tree.restoring?/0";
 remedy(timer_before_restore, _) ->
     "init sets a timer for a fixed time, which may come before its state is restored; use "
     "Quorate.Tree.send_after/2";

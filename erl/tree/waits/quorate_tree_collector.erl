@@ -233,9 +233,11 @@ handle_info({'DOWN', _, process, Pid, _}, #state{observers = Before, named = Nam
     _ = [erlang:cancel_timer(Timer) || Timer <- maps:get(Pid, Named, [])],
     Observers = maps:remove(Pid, Before),
     Watches = quorate_tree_watches:exited(Pid, State#state.watches),
-    Unused = [Pattern || #{Pid := Own} <- [Before],
-                         Pattern <- Own -- lists:append([quorate_tree_watches:patterns(Watches)
-                                                         | maps:values(Observers)])],
+    Unused = case Before of
+                 #{Pid := Own} -> Own -- lists:append([quorate_tree_watches:patterns(Watches)
+                                                       | maps:values(Observers)]);
+                 #{} -> []
+             end,
     ok = quorate_tree_trace:delete_patterns(Unused, State#state.trace),
     {noreply, State#state{observers = Observers, named = maps:remove(Pid, Named), watches = Watches,
                           muting = quorate_tree_muting:finish(Pid, State#state.muting),

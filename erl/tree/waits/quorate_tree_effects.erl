@@ -25,10 +25,11 @@
                 until = infinity :: integer() | infinity, % the end of a task's start, nanoseconds
                 mail = [] :: [cause() | work],        % of the messages that the tree has sent it
                 listens = false :: boolean(),         % it has a timer or a subscription
+                is_late = false :: boolean(),         % a running tree has started it
                 muted = 0 :: non_neg_integer(),       % its depth in the logger and in telemetry
                 lookup = none :: {registry, atom()} | aliased | none,
                 guard = unknown :: works | no_name | adapter | unknown,
-                marks = [] :: [asked | after_start | restored | hooked | late]}).
+                marks = [] :: [asked | after_start | restored | hooked]}).
 
 -record(effects, {leader :: pid() | none,
                   actors = #{} :: #{pid() => #actor{}},
@@ -42,8 +43,6 @@
 -define(TASKS_NS, 2000000000).
 %% Such a timer stands for a message.
 -define(AT_ONCE_MS, 1).
--define(IS_MUTED(Module, Name),
-        ({Module, Name} =:= ?LOG_FUNCTION orelse {Module, Name} =:= {telemetry, execute})).
 
 %% @doc Takes the group leader of the tree.
 -spec new(pid()) -> effects().
@@ -51,7 +50,7 @@ new(Leader) -> #effects{leader = Leader}.
 
 -spec of_crash(pid(), module()) -> effects().
 of_crash(Pid, Module) ->
-    #effects{leader = none, actors = #{Pid => #actor{server = Pid, module = Module, guard = works}}}.
+    put_actor(Pid, #actor{server = Pid, module = Module, guard = works}, #effects{leader = none}).
 
 %% @doc What a server has done is held until `started' names it, so fresh children get no hint.
 %% After `incomplete' events are missing.
@@ -114,17 +113,17 @@ event({_, _, spawned, Parent, Call, Now}, Pid, _, Effects) ->
     put_actor(Pid, case quorate_tree_runtime:spawned_server(Call) of
                        {Module, _} ->
                            #actor{server = Pid, module = Module, doing = {Pid, #{during => init}},
-                                  marks = [late || has_mark(hooked, Starter)]};
+                                  is_late = has_mark(hooked, Starter)};
                        none ->
                            task(Starter, Now)
                    end, Effects);
 event(_, _, #actor{server = none}, Effects) ->
     Effects;
 event({_, _, call, {Module, Name, _}, _}, Pid, #actor{muted = Depth} = Actor, Effects)
-  when ?IS_MUTED(Module, Name) ->
+  when ?IS_REPORTER(Module, Name) ->
     put_actor(Pid, Actor#actor{muted = Depth + 1}, Effects);
 event({_, _, return_from, {Module, Name, _}, _, _}, Pid, #actor{muted = Depth} = Actor, Effects)
-  when ?IS_MUTED(Module, Name) ->
+  when ?IS_REPORTER(Module, Name) ->
     put_actor(Pid, Actor#actor{muted = max(0, Depth - 1)}, Effects);
 event(_, _, #actor{muted = Depth}, Effects) when Depth > 0 ->
     Effects;
@@ -212,7 +211,7 @@ sent({Ref, _} = Result, Ref, #actor{server = Owner, until = Until} = Task, Effec
     pass_cause(Result, Owner, doing(Task), Effects);
 %% Whoever has started a child of a running tree may call it before it has its hook.
 sent(?REPLY(Alias, _), Alias, #actor{server = Pid, doing = early} = Actor, Effects) ->
-    OfCall = [Each || has_mark(late, Actor),
+    OfCall = [Each || Actor#actor.is_late,
                       {Of, start_effect, #{during := During}} = Each <- Effects#effects.held,
                       Of =:= Pid, During =/= init],
     Effects#effects{held = Effects#effects.held -- OfCall};
@@ -280,7 +279,7 @@ has_server(Pid, Effects) when is_pid(Pid) -> (actor(Pid, Effects))#actor.server 
 has_server({Pid, Tag}, _) when is_pid(Pid), is_reference(Tag) orelse hd(Tag) =:= alias -> false;
 has_server([Head | Tail], Effects) -> has_server(Head, Effects) orelse has_server(Tail, Effects);
 has_server(Tuple, Effects) when is_tuple(Tuple) -> has_server(tuple_to_list(Tuple), Effects);
-has_server(Map, Effects) when is_map(Map) -> has_server(maps:keys(Map) ++ maps:values(Map), Effects);
+has_server(#{} = Map, Effects) -> has_server([maps:keys(Map), maps:values(Map)], Effects);
 has_server(_, _) -> false.
 
 called({_, _, call, Function, writes, _}, _, Actor, Effects) ->
@@ -299,8 +298,8 @@ called({_, _, call, {ets, _, _}, {Table, {Code, _, _} = Caller}, _}, _, Actor, E
     end;
 called({_, _, call, {'Elixir.Registry', dispatch, _}, Registry, _}, _, Actor, Effects)
   when is_atom(Registry) ->
-    case is_own(whereis(Registry), Effects) orelse quorate_tree_outside:registry(Registry) of
-        true -> Effects;
+    case registry(Registry, Effects) of
+        own -> Effects;
         duplicate -> effect({dispatch, Registry}, #{}, Actor,
                             local_registry({dispatch, Registry}, Actor, Effects));
         _ -> effect({dispatch, Registry}, #{}, Actor, Effects)
@@ -310,8 +309,7 @@ called({_, _, call, _, aliased, _}, Pid, Actor, Effects) ->
 called({_, _, call, {'Elixir.Registry', Name, _}, {[First | _], _}, _}, Pid, Actor, Effects)
   when Name =:= lookup; Name =:= whereis_name ->
     Registry = case First of Key when is_tuple(Key) -> element(1, Key); _ -> First end,
-    case is_atom(Registry) andalso not is_own(whereis(Registry), Effects)
-        andalso {quorate_tree_outside:registry(Registry), Actor#actor.lookup} of
+    case {registry(Registry, Effects), Actor#actor.lookup} of
         {Keys, Lookup} when Keys =:= duplicate; Keys =:= unique, Lookup =/= aliased ->
             put_actor(Pid, Actor#actor{lookup = {registry, Registry}}, Effects);
         _ ->
@@ -326,6 +324,14 @@ called({_, _, return_from, {'Elixir.Registry', _, _}, Result, _}, Pid,
     end;
 called(_, _, _, Effects) ->
     Effects.
+
+registry(Registry, Effects) when is_atom(Registry) ->
+    case is_own(whereis(Registry), Effects) of
+        true -> own;
+        false -> quorate_tree_outside:registry(Registry)
+    end;
+registry(_, _) ->
+    other.
 
 is_outside_table(Table, Effects) ->
     try not is_own(ets:info(Table, owner), Effects) andalso quorate_tree_outside:is_table(Table, [])
@@ -357,15 +363,17 @@ hold(Server, Reason, Evidence, #effects{held = Held} = Effects) ->
 
 %% A message with a pid comes first, because `restoring/0' is no remedy for it.
 verdicts(#effects{held = Held, told = Told} = Effects) ->
-    {Waiting, Ready} =
-        lists:partition(fun({Pid, _, _}) -> (actor(Pid, Effects))#actor.guard =:= unknown end, Held),
+    IsUnknown = fun({Pid, _, _}) -> (actor(Pid, Effects))#actor.guard =:= unknown end,
+    {Waiting, Ready} = lists:partition(IsUnknown, Held),
     {WithPid, Others} =
         lists:partition(fun({_, _, Evidence}) -> maps:get(has_pid, Evidence, false) end, Ready),
-    Found = [Verdict || {Pid, Reason, Evidence} <- WithPid ++ Others,
-                        {Module, Why, _} = Verdict <- verdict(Reason, Evidence, actor(Pid, Effects)),
-                        not lists:member({Module, Why}, Told)],
-    New = lists:uniq(fun({Module, Reason, _}) -> {Module, Reason} end, Found),
-    {New, Effects#effects{held = Waiting, told = [{Module, Why} || {Module, Why, _} <- New] ++ Told}}.
+    New = lists:uniq(fun subject/1,
+                     [Verdict || {Pid, Reason, Evidence} <- WithPid ++ Others,
+                                 Verdict <- verdict(Reason, Evidence, actor(Pid, Effects)),
+                                 not lists:member(subject(Verdict), Told)]),
+    {New, Effects#effects{held = Waiting, told = lists:map(fun subject/1, New) ++ Told}}.
+
+subject({Module, Reason, _}) -> {Module, Reason}.
 
 verdict(start_effect, Evidence, #actor{module = Module, guard = Guard} = Actor) ->
     case {Guard =:= works andalso has_mark(asked, Actor), has_mark(restored, Actor), Evidence} of
@@ -375,6 +383,7 @@ verdict(start_effect, Evidence, #actor{module = Module, guard = Guard} = Actor) 
         {true, false, _} -> []
     end;
 verdict(Reason, Evidence, #actor{module = Module} = Actor) ->
-    IsRenewed = lists:member(Reason, [pid_handed_out, pg_monitor])
-        andalso has_mark(after_start, Actor),
-    [{Module, Reason, Evidence} || not IsRenewed].
+    case lists:member(Reason, [pid_handed_out, pg_monitor]) andalso has_mark(after_start, Actor) of
+        true -> [];
+        false -> [{Module, Reason, Evidence}]
+    end.

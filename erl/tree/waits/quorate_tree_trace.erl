@@ -7,7 +7,7 @@
 
 -export([new/0, delete/1, patterns/0, put_patterns/2, delete_patterns/2]).
 -export([follow/3, release/3, is_following/2, probe/1, mark/1, mark/2, arguments/0]).
--export([tracer/2, has_session/1, effects/0, local_data/0, terminates/1]).
+-export([tracer/2, has_session/1, effects/0, reporters/0, local_data/0, terminates/1]).
 
 -export_type([trace/0, pattern/0]).
 
@@ -51,14 +51,19 @@ patterns() -> waits() ++ cancellations() ++ work() ++ marks() ++ shutdowns() ++ 
 %% that takes one of them costs no timer.
 -spec effects() -> [pattern()].
 effects() ->
-    {Logger, Log} = ?LOG_FUNCTION,
     Arities = lists:seq(0, 8),
     [{Function, message(writes)} || {Module, Names} <- ?WRITES,
                                     Function <- existing(Module, Names, Arities)]
         ++ [{Function, message(monitors)}
             || Function <- existing(pg, [monitor, monitor_scope], Arities)]
-        ++ [{Function, [{'_', [], [{return_trace}]}]}
-            || Function <- existing(Logger, [Log], Arities) ++ existing(telemetry, [execute], [3])].
+        ++ reporters().
+
+%% @doc What the handlers of the log and of telemetry do is no effect of their caller.
+-spec reporters() -> [pattern()].
+reporters() ->
+    {Logger, Log} = ?LOG_FUNCTION,
+    [{Function, [{'_', [], [{return_trace}]}]}
+     || Function <- existing(Logger, [Log], [1, 2, 3, 4]) ++ existing(telemetry, [execute], [3])].
 
 %% @doc Writes to tables and lookups are too frequent to be traced in production.
 -spec local_data() -> [pattern()].

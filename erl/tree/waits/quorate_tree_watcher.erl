@@ -30,8 +30,7 @@
 start({Module, _, Args}, IsRestore, Host) ->
     {Wrapper, Leader, Tell} = {self(), group_leader(), teller(Host)},
     Run = fun() -> run(Wrapper, Tell, quorate_tree_effects:new(Leader)) end,
-    Code = [{Root, Root:module_info(md5)} || Root <- [root_module(Module, Args)],
-                                             code:ensure_loaded(Root) =:= {module, Root}],
+    Code = code(Module, Args),
     case quorate_tree_collector:is_following()
         andalso quorate_tree_collector:watch({start, {Code, IsRestore}, mode(Host), Run}) of
         true -> quorate_tree_trace:mark({sent, none}, true);
@@ -106,8 +105,12 @@ needs_sends() -> get(?KEY) =/= undefined orelse quorate_tree_names:surroundings(
 
 %% Internals: in the tree
 
-root_module(Module, Args) ->
-    hd([Arg || lists:member(Module, ?BEHAVIOURS), Arg <- Args, is_atom(Arg)] ++ [Module]).
+code(Module, Args) ->
+    Root = hd([Arg || lists:member(Module, ?BEHAVIOURS), Arg <- Args, is_atom(Arg)] ++ [Module]),
+    case code:ensure_loaded(Root) of
+        {module, _} -> {Root, erlang:get_module_info(Root, md5)};
+        {error, _} -> {Root, missing}
+    end.
 
 mode(none) ->
     check;

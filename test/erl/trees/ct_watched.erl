@@ -36,6 +36,8 @@ start(Spec, Options) ->
     true = ets:delete_all_objects(quorate_tree_hint_table),
     ct_trees:create(Spec, #{tree => Options#{durable => true}}).
 
+root() -> map_get(pid, hd(ct_trees:info(children))).
+
 %% Runs a function in the root.
 run(Fun) -> ct_trees:call([], fun(State) -> _ = Fun(), State end).
 
@@ -63,11 +65,21 @@ announce() -> gen_server:cast(lobby, fun(_) -> announced end).
 
 once(Fun) -> quorate_tree:restoring() orelse Fun().
 
-%% Loads a module whose function returns what its last argument returns.
-library(Module, Function, Arity) ->
-    Args = [{var, 1, '_'} || _ <- lists:seq(2, Arity)] ++ [{var, 1, 'Fun'}],
-    Body = {tuple, 1, [{call, 1, {var, 1, 'Fun'}, []}]},
+%% Compiles a module with one function.
+compile(Module, Text) ->
+    {ok, Tokens, _} = erl_scan:string(Text),
+    {ok, {function, _, Name, Arity, _} = Function} = erl_parse:parse_form(Tokens),
     {ok, _, Beam} = compile:forms([{attribute, 1, module, Module},
-                                   {attribute, 1, export, [{Function, Arity}]},
-                                   {function, 1, Function, Arity, [{clause, 1, Args, [], [Body]}]}]),
+                                   {attribute, 1, export, [{Name, Arity}]}, Function],
+                                  [debug_info]),
     {Module, Beam, ""}.
+
+%% Returns whether a process, or a function, is traced for a watch.
+is_traced(Subject) ->
+    {_, Session} = persistent_term:get(quorate_tree_collector),
+    Item = case is_pid(Subject) of true -> flags; false -> traced end,
+    {_, Value} = case Session of
+                     none -> erlang:trace_info(Subject, Item);
+                     _ -> apply(trace, info, [Session, Subject, Item])
+                 end,
+    Value =:= global orelse is_list(Value) andalso lists:member(send, Value).

@@ -16,8 +16,14 @@
 -define(REGISTRY, 'Elixir.Registry').
 -define(ALIAS, 'Elixir.Quorate.Tree.Registry').
 -define(SCHEMA, 'Elixir.Ecto.Repo.Schema').
+%% Stand-ins, since Debian lacks these libraries.
+-define(LIBRARIES, [{?SCHEMA, "insert(_, _, Row, _) -> {ok, Row}."},
+                    {'Elixir.Ecto.Query.Planner', "cache(Table, Row) -> {ets:insert(Table, Row)}."},
+                    {telemetry, "execute(_, _, Handler) -> {Handler()}."}]).
 
-cases() ->
+cases() -> hints() ++ [beside_a_debugger, check_gives_the_same_advice, check_knows_better].
+
+hints() ->
     [effects_of_init, parts_of_a_start, a_message_with_a_pid, harmless_starts,
      where_the_guard_is_false, a_restore_is_judged, a_later_child, pids_handed_out, harmless_pids,
      outside_tables, local_registries, effects_of_terminate, pg_monitors].
@@ -25,8 +31,8 @@ cases() ->
 on_node(Config, Fun) ->
     Node = ?config(node, Config),
     ct_elixir:load(Config),
-    [ct_trees:load_beam(Node, ct_watched:library(Module, Function, Arity))
-     || {Module, Function, Arity} <- [{?SCHEMA, insert, 4}, {telemetry, execute, 3}],
+    [ct_trees:load_beam(Node, ct_watched:compile(Module, Function))
+     || {Module, Function} <- ?LIBRARIES,
         not quorate_ct:call(Node, erlang, module_loaded, [Module])],
     ct_trees:on_node(Config, fun() -> lobby = ct_watched:lobby(), Fun() end).
 
@@ -38,13 +44,16 @@ is_silent() ->
 
 init(Fun) -> fun() -> _ = Fun(), 0 end.
 
+after_start(Fun) ->
+    init(fun() -> quorate_tree:after_start({started, fun(State) -> Fun(), State end}) end).
+
 effects_of_init(Config) -> on_node(Config, fun() ->
     ok = ?REGISTRY:put_meta(topics, pubsub, phoenix),
     Effects = [{"casts to lobby", fun ct_watched:announce/0},
                {"sends a message to lobby", fun() -> lobby ! opened end},
                {"broadcasts through topics", fun dispatch/0},
                {"file:write_file/2", fun() -> file:write_file("/dev/null", "opened") end},
-               {"insert/4", fun() -> ?SCHEMA:insert(repo, name, row, fun() -> ok end) end}],
+               {"insert/4", fun() -> ?SCHEMA:insert(repo, name, row, []) end}],
     [begin
          start(init(Effect)),
          says(start_effect, ["ct_watched", Seen, "in init", "restoring()", "tree_accepts"]),
@@ -86,7 +95,7 @@ a_message_with_a_pid(Config) -> on_node(Config, fun() ->
     says(start_effect, ["pid", "after_start"]),
     start(init(fun() -> once(Greet) end)),
     says(pid_handed_out, ["after_start"]),
-    start(init(fun() -> quorate_tree:after_start({started, fun(State) -> Greet(), State end}) end)),
+    start(after_start(Greet)),
     is_silent()
 end).
 
@@ -153,12 +162,17 @@ a_later_child(Config) -> on_node(Config, fun() ->
     is_silent(),
     start([ct_plant:dynamic(pool, permanent)]),
     {ok, ok} = Add(init(fun ct_watched:announce/0)),
-    says(start_effect, ["ct_plant", "in init"])
+    says(start_effect, ["ct_plant", "in init"]),
+    start([ct_plant:dynamic(pool, permanent)]),
+    {ok, {ok, _}} = ct_trees:run(fun() -> supervisor:start_child(pool, [a, 0]) end, #{}),
+    _ = gen_server:call(a, {ask, fun(_) -> self() end}),
+    ok = ct_trees:save(),
+    says(pid_handed_out, ["replies"])
 end).
 
 pids_handed_out(Config) -> on_node(Config, fun() ->
     Ways = [{"replies", fun(Own) -> ct_trees:call([], {ask, fun(_) -> {ok, Own()} end}) end},
-            {"sends a message to lobby", fun(Own) -> run(fun() -> lobby ! #{room => Own()} end) end},
+            {"a message to lobby", fun(Own) -> run(fun() -> lobby ! #{room => Own()} end) end},
             {"calls lobby",
              fun(Own) -> run(fun() -> gen_server:call(lobby, {join, Own()}) end) end}],
     [begin
@@ -229,7 +243,7 @@ effects_of_terminate(Config) -> on_node(Config, fun() ->
     end,
     Crash(Refund, broken),
     says(terminate_effect, ["calls lobby", "terminate(_Reason, _State) -> ok"]),
-    Crash(fun(Reason) -> lists:member(Reason, [normal, shutdown]) andalso Refund(Reason) end, broken),
+    Crash(fun(Why) -> lists:member(Why, [normal, shutdown]) andalso Refund(Why) end, broken),
     is_silent(),
     Crash(fun(_) -> ok = logger:error("closed"), pg:leave(rooms, self()) end, broken),
     is_silent(),
@@ -242,9 +256,71 @@ pg_monitors(Config) -> on_node(Config, fun() ->
     start(init(fun() -> ok end)),
     run(Monitor),
     says(pg_monitor, ["pg:monitor/2", "after_start"]),
-    start(init(fun() -> quorate_tree:after_start({started, fun(State) -> Monitor(), State end}) end)),
+    start(after_start(Monitor)),
     run(Monitor),
     is_silent(),
     start(init(Monitor)),
     is_silent()
 end).
+
+%% It traces all calls of one module, in a process of no tree.
+beside_a_debugger(Config) ->
+    Trace = fun(IsOn) -> quorate_ct:on(?config(node, Config), fun() ->
+        _ = erlang:trace_pattern({ct_watched, announce, 0}, IsOn, [local]),
+        erlang:trace(whereis(ct_watched:lobby()), IsOn, [call, send, {tracer, spawn(fun idle/0)}])
+    end) end,
+    1 = Trace(true),
+    [?MODULE:Case(Config) || Case <- hints()],
+    quorate_ct:on(?config(node, Config), fun() ->
+        ?assertEqual({traced, local}, erlang:trace_info({ct_watched, announce, 0}, traced)),
+        {tracer, Debugger} = erlang:trace_info(whereis(lobby), tracer),
+        ct_trees:kill(Debugger)
+    end).
+
+idle() -> receive _ -> idle() end.
+
+check(Spec, Options, Exercise) ->
+    ok = ct_trees:remove(),
+    quorate_tree:check(Spec, Options, fun(Root) -> gen_server:call(Root, Exercise) end).
+
+check_gives_the_same_advice(Config) -> on_node(Config, fun() ->
+    scores = ets:new(scores, [named_table, public]),
+    Use = fun(_) -> ets:insert(scores, {ann, 1}), dispatch(), pg:monitor(rooms), self() end,
+    Init = init(fun ct_watched:announce/0),
+    start(Init),
+    _ = ct_trees:call([], {ask, Use}),
+    Running = lists:sort(ct_watched:advice()),
+    ?assertEqual([local_registry, outside_table, pg_monitor, pid_handed_out, start_effect],
+                 reasons()),
+    {ok, #{advice := Checked}} = check(ct_watched:spec(Init), #{durable => true}, {ask, Use}),
+    ?assertEqual(Running, lists:sort(Checked)),
+    Cured = ct_watched:spec(init(fun() -> once(fun ct_watched:announce/0) end)),
+    ?assertMatch({ok, #{advice := [], hints := []}}, check(Cured, #{durable => true}, get)),
+    ?assertMatch({ok, #{advice := []}}, check(ct_watched:spec(Init), true, get))
+end).
+
+check_knows_better(Config) -> on_node(Config, fun() ->
+    Found = fun(Spec, Options, Request) ->
+        {ok, #{warnings := Warnings, hints := Hints}} =
+            check(Spec, Options#{durable => true}, Request),
+        [Reason || #{reason := Reason} <- Warnings ++ Hints]
+    end,
+    Fresh = #{children => #{ct_plant => fresh}},
+    ?assertEqual([[], [fixed_name]],
+                 [Found({?MODULE, start_link, [Name]}, Fresh, get) || Name <- [key, atom]]),
+    copies = ets:new(copies, [named_table, public]),
+    Copied = ct_watched:spec(fun() -> ets:lookup(copies, room) end),
+    ?assertEqual([outside_table], Found(Copied, #{}, fun(_) -> ets:insert(copies, {room}) end)),
+    Handler = fun() -> announce(), ets:insert(copies, {count}) end,
+    Measured = init(fun() -> telemetry:execute(opened, #{}, Handler) end),
+    ?assertEqual([], Found(ct_watched:spec(Measured), #{}, get)),
+    Query = fun(State) -> 'Elixir.Ecto.Query.Planner':cache(copies, {query}), State end,
+    ?assertEqual([], Found(server(a, 0), #{}, Query)),
+    ct_trees:follow_log(),
+    ?assertEqual({error, {ended, {shutdown, over}}},
+                 check(server(a, 0), #{durable => true}, {stop, {shutdown, over}})),
+    ct_trees:await_log("end the exercise before")
+end).
+
+start_link(key) -> ct_plant:start_link({via, ?REGISTRY, {names, "room"}}, 0);
+start_link(atom) -> ct_plant:start_link({global, the_room}, 0).
