@@ -19,7 +19,7 @@
 %%   name     of the table, the registry or the scope
 %%   field    the keys in the state that lead to the value
 -type evidence() :: #{effect => effect(),
-                      during => init | continue | message | task | sibling | start,
+                      during => init | continue | event | message | task | sibling | start,
                       message => atom(), has_pid => boolean(),
                       guard => works | no_name | adapter | ignored, name => atom(),
                       field => [term()]}.
@@ -31,7 +31,8 @@
 message(Module, Reason, Evidence) ->
     Syntax = quorate_wording:syntax(Module),
     Name = value(Syntax, Module),
-    Parts = [Name, " ", seen(Reason, Evidence), " ", change(Reason, Evidence#{module => Name}),
+    Change = for_behaviour(change(Reason, Evidence#{module => Name}), Module),
+    Parts = [Name, " ", seen(Reason, Evidence), " ", Change, others(Reason),
              " If it is harmless, accept it with ", {accept, Name, value(Syntax, Reason)}],
     words(Syntax, Parts).
 
@@ -88,6 +89,8 @@ effect(#{effect := {dispatch, Registry}}) -> ["broadcasts through ", {value, Reg
 effect(#{effect := {cast, To}}) -> ["casts to ", receiver(To)];
 effect(#{effect := {ask, To}}) -> ["calls ", receiver(To)];
 effect(#{effect := {send, To}}) -> ["sends a message to ", receiver(To)];
+effect(#{effect := {call, {Module, Function, _}}}) when Module =/= file ->
+    ["writes to the database (Repo.", key(Function), ")"];
 effect(#{effect := {call, {Module, Function, Arity}}}) ->
     ["writes with ", {mfa, Module, Function, Arity}];
 effect(_) -> "sends a message".
@@ -96,7 +99,9 @@ receiver(undefined) -> "a process outside its tree";
 receiver(To) -> {value, To}.
 
 during(#{during := continue}) -> "in the handle_continue of init";
-during(#{during := message} = Evidence) -> ["on the message", tag(Evidence), " that init sends it"];
+during(#{during := event}) -> "in the first event or state enter call after init, or through it";
+during(#{during := message} = Evidence) ->
+    ["on the message", tag(Evidence), " that init sends it"];
 during(#{during := task}) -> "in a task that init starts, or on its result";
 during(#{during := sibling}) -> "through a message or call of its init to a sibling";
 during(#{during := start}) -> "right after init, in a callback that init has caused";
@@ -108,7 +113,8 @@ tag(_) -> [].
 name(#{name := Name}) when Name =/= undefined -> [" ", {value, Name}];
 name(_) -> [].
 
-field(#{field := [_ | _] = Keys}) -> [" in the field ", lists:join(".", lists:map(fun key/1, Keys))];
+field(#{field := [_ | _] = Keys}) ->
+    [" in the field ", lists:join(".", lists:map(fun key/1, Keys))];
 field(_) -> " in its state or in a timer's message".
 
 key(Key) when is_atom(Key) -> quorate_log:text(atom_to_binary(Key));
@@ -132,8 +138,12 @@ change(start_effect, Evidence) ->
     ["To do it only at the first start, ", wrap(Evidence), ". If it has to happen at each start, "
      "call ", after_start, " in init, and do it in ", on_started, "."];
 change(pid_handed_out, _) ->
-    ["Hand out the server's name instead, such as ", via, ", and let the receiver call that. Or "
+    ["Hand out the server's name instead, such as ", via, ", and let the receiver call that. It "
+     "can monitor the result of looking that name up, which lasts through moves. Or "
      "call ", after_start, " in init, and send the new pid from ", on_started, "."];
+change(outside_table, #{during := _} = Evidence) ->
+    [change(outside_table, #{}), " Each start repeats that write with the first state, wherever "
+     "the rows are, so also ", wrap(Evidence), "."];
 change(outside_table, _) ->
     "Keep these rows in the server's state, or in a table that its init creates. If other "
     "processes read them, put them into a database or a tree of their own.";
@@ -172,9 +182,25 @@ change(state_from_database, #{module := Name}) ->
 
 wrap(#{during := During}) when During =:= message; During =:= sibling ->
     ["wrap the line of init that sends this message in ", guard];
+wrap(#{during := event}) -> ["leave out the next_event of init if ", restoring, " is true"];
 wrap(#{during := task}) -> ["wrap the line that starts the task in ", guard];
 wrap(#{during := start}) -> ["wrap that line, or the line of init that causes it, in ", guard];
-wrap(_) -> ["wrap that line in ", guard].
+wrap(_) -> ["wrap that line, or the call that leads to it, in ", guard].
+
+others(Reason) when Reason =:= start_effect; Reason =:= outside_table; Reason =:= local_registry ->
+    " Only the first case in a module is named, so look for others.";
+others(_) ->
+    [].
+
+%% A state machine has no `handle_info'.
+for_behaviour(Parts, Module) when is_list(Parts) -> [for_behaviour(Part, Module) || Part <- Parts];
+for_behaviour(on_started, Module) ->
+    case erlang:function_exported(Module, callback_mode, 0) of
+        true -> on_started_event;
+        false -> on_started
+    end;
+for_behaviour(Part, _) ->
+    Part.
 
 summary(start_effect) ->
     ["repeats an effect of its init at each start; guard it with ", restoring, ", or use ",
@@ -182,15 +208,18 @@ summary(start_effect) ->
 summary(pid_handed_out) -> "hands out a pid, which is dead after a move; hand out a name";
 summary(outside_table) ->
     "writes to an ETS table outside its tree, which stays on its node; keep the rows in the tree";
-summary(local_registry) -> "uses a Registry that knows only one node; use pg, or the tree's Registry";
+summary(local_registry) ->
+    "uses a Registry that knows only one node; use pg, or the tree's Registry";
 summary(terminate_effect) ->
     "has an effect in terminate after a crash, but its state returns; act only on normal and "
     "shutdown";
 summary(pg_monitor) -> ["monitors a pg group after init, which a move ends; use ", after_start];
 summary(founder) ->
     ["monitors a start argument that has left, at each start; guard that with ", restoring];
-summary(monotonic_time) -> "keeps a monotonic time, which is wrong on another node; use system time";
-summary(ignored_down) -> ["may wait forever for an interrupted task; restart it with ", after_start];
+summary(monotonic_time) ->
+    "keeps a monotonic time, which is wrong on another node; use system time";
+summary(ignored_down) ->
+    ["may wait forever for an interrupted task; restart it with ", after_start];
 summary(state_from_database) ->
     "seems to load its state from a database; mark it as fresh only if that holds the whole state".
 
@@ -222,6 +251,8 @@ code(elixir, after_start) -> "Quorate.Tree.after_start(:started)";
 code(erlang, after_start) -> "quorate_tree:after_start(started)";
 code(elixir, on_started) -> "handle_info(:started, state)";
 code(erlang, on_started) -> "handle_info(started, State)";
+code(elixir, on_started_event) -> "handle_event(:info, :started, state, data)";
+code(erlang, on_started_event) -> "handle_event(info, started, State, Data)";
 code(elixir, via) -> "{:via, Quorate.Tree.Registry, {MyRegistry, key}}";
 code(erlang, via) -> "{via, quorate_tree, Id}";
 code(elixir, terminate) -> "def terminate(_reason, _state), do: :ok";

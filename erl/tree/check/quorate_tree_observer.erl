@@ -28,6 +28,9 @@
 -define(LOOKUPS, [{erlang, whereis}, {global, whereis_name}]).
 -define(IS_LOOKUP(Name), (Name =:= whereis orelse Name =:= whereis_name orelse Name =:= lookup)).
 -define(DRIVERS, ["Ecto", "DBConnection", "Postgrex", "MyXQL", "Tds", "Mongo"]).
+-define(QUERIES, 'Elixir.Ecto.Repo.Queryable').
+-define(READS, [all, all_by, one, 'one!', get, 'get!', get_by, 'get_by!', reload, 'reload!',
+                aggregate, 'exists?']).
 -define(LIST_MAX, 1000).
 
 -spec start() -> pid().
@@ -71,17 +74,18 @@ ask(Request, Observer) ->
     end.
 
 patterns() ->
-    _ = code:ensure_modules_loaded([quorate_tree_local_keys, 'Elixir.Registry']),
+    _ = code:ensure_modules_loaded([quorate_tree_local_keys, 'Elixir.Registry', ?QUERIES]),
     Caller = [{'_', [], [{message, {caller}}]}],
     for([{erlang, monotonic_time}, {erlang, is_process_alive} | ?SETTINGS ++ ?STARTS ++ ?LOOKUPS],
         quorate_tree_trace:arguments())
         ++ for([{quorate_tree_local_keys, holder}], [{[{key, '_', '_'}], [], []}])
         ++ quorate_tree_trace:reporters()
+        ++ for([{?QUERIES, Name} || Name <- ?READS], [{'_', [], [{exception_trace}]}])
         ++ for(?CLOCKS, Caller)
         ++ quorate_tree_trace:local_data().
 
 for(Functions, Match) ->
-    [{{Module, Name, Arity}, Match} || {Module, Name} <- Functions, Arity <- lists:seq(0, 4),
+    [{{Module, Name, Arity}, Match} || {Module, Name} <- Functions, Arity <- lists:seq(0, 5),
                                        erlang:function_exported(Module, Name, Arity)].
 
 loop(Trace, Facts) ->
@@ -124,8 +128,8 @@ employer(Parent, Facts) ->
 
 event(Pid, Event, Facts) ->
     case {Event, Facts} of
-        {{_, _, return_from, {Module, Name, _}, _, _},
-         #{Pid := #{skips := {Module, Name}} = Own}} ->
+        {{_, _, End, {Module, Name, _}, _, _}, #{Pid := #{skips := {Module, Name}} = Own}}
+          when End =:= return_from; End =:= exception_from ->
             Facts#{Pid := maps:remove(skips, Own)};
         {_, #{Pid := #{skips := _}}} ->
             Facts;
@@ -178,7 +182,7 @@ note({_, _, return_from, {Module, _, _}, Value, _}, #{setting := Of} = Own)
   when Module =:= application orelse Module =:= os, not is_map_key(restored, Own) ->
     add(settings, {Of, Value}, Own);
 note({_, _, call, {ets, _, _}, {Table, Caller}, _}, Own) when is_atom(Table); is_reference(Table) ->
-    case {is_driver(Caller), is_early(Own)} of
+    case {is_driver(Caller) orelse quorate_tree_outside:is_quorate(Caller), is_early(Own)} of
         {true, _} -> Own;
         {false, true} -> add(tables, Table, add(early_tables, Table, Own));
         {false, false} -> add(tables, Table, Own)
@@ -191,6 +195,8 @@ note(Event, Own) when element(3, Event) =:= call, element(2, element(4, Event)) 
     Own#{terminates => true};
 note({_, _, call, {Module, Name, _}, _}, Own) when ?IS_REPORTER(Module, Name) ->
     Own#{skips => {Module, Name}}; % its handlers read settings and clocks, and send messages
+note({_, _, call, {?QUERIES, Name, _}, _}, Own) ->
+    Own#{skips => {?QUERIES, Name}}; % its messages only fetch a connection for a read
 note({_, _, call, {pg, Name, _}, {_, {quorate_tree_subscriptions, _, _}}, _}, Own) ->
     Own#{skips => {pg, Name}}; % Quorate itself leaves or joins the group
 note({_, _, call, {pg, leave, _}, _, _}, #{terminates := true} = Own) ->

@@ -297,8 +297,8 @@ remedy(spawned_holder, _) ->
 remedy(unlinked_task, _) ->
     "a move or sleep may interrupt its unlinked task, and nothing would tell it; use durable: true";
 remedy(timer_stays_ended, [Kind]) ->
-    ["the timer ", key(Kind), " of init has ended, and won't run again after a move; if it has to, "
-     "use Quorate.Tree.after_start/1"];
+    ["the timer ", key(Kind), " of init has ended, and won't run again after a move; that is "
+     "right for a step that happens once. If each start needs it, use Quorate.Tree.after_start/1"];
 remedy(timer_starts_over, _) ->
     "a timer that init sets with the module timer, or for another process, starts over in each "
     "move; use send_after to self()";

@@ -43,6 +43,8 @@
 -define(TASKS_NS, 2000000000).
 %% Such a timer stands for a message.
 -define(AT_ONCE_MS, 1).
+%% What such a part of a start causes in turn is named after it.
+-define(IS_CAUSE(During), (During =/= init andalso During =/= continue andalso During =/= start)).
 
 %% @doc Takes the group leader of the tree.
 -spec new(pid()) -> effects().
@@ -98,15 +100,24 @@ in_time(Now, #actor{until = Until} = Actor) when Now > Until -> Actor#actor{doin
 in_time(_, Actor) -> Actor.
 
 doing(#actor{doing = early, server = Pid, module = Module} = Actor) ->
-    case {Actor#actor.mail, erlang:function_exported(Module, handle_continue, 2)} of
-        {[], true} -> {Pid, #{during => continue}};
-        {[], false} when Actor#actor.listens -> work;
+    case {Actor#actor.mail, after_init(Module)} of
+        {[], none} when Actor#actor.listens -> work;
+        {[], During} when During =/= none -> {Pid, #{during => During}};
         {[work | _], _} -> work;
-        {[Cause], false} -> Cause;
+        {[Cause], none} -> Cause;
         _ -> {Pid, #{during => start}}
     end;
 doing(#actor{doing = Doing}) ->
     Doing.
+
+after_init(Module) ->
+    case {is_machine(Module), erlang:function_exported(Module, handle_continue, 2)} of
+        {true, _} -> event;
+        {false, true} -> continue;
+        {false, false} -> none
+    end.
+
+is_machine(Module) -> erlang:function_exported(Module, callback_mode, 0).
 
 event({_, _, spawned, Parent, Call, Now}, Pid, _, Effects) ->
     Starter = in_time(Now, actor(Parent, Effects)),
@@ -159,6 +170,8 @@ event(Event, Pid, Actor, Effects) ->
 task(#actor{server = Server, module = Module, until = Until} = Parent, Now) ->
     Task = #actor{server = Server, module = Module, muted = Parent#actor.muted},
     case doing(Parent) of
+        {_, #{during := During}} = Cause when ?IS_CAUSE(During) ->
+            Task#actor{doing = Cause, until = min(Until, Now + ?TASKS_NS)};
         {Origin, _} ->
             Task#actor{doing = {Origin, #{during => task}}, until = min(Until, Now + ?TASKS_NS)};
         Doing ->
@@ -187,7 +200,7 @@ add_mark(Mark, Pid, #actor{marks = Marks} = Actor, Effects) ->
 %% What a server of the tree does on this message is a part of the sender's start.
 pass_cause(Message, To, {Origin, Evidence}, #effects{causes = Causes} = Effects) ->
     Cause = case Evidence of
-                #{during := During} when During =:= task; During =:= message -> {Origin, Evidence};
+                #{during := During} when ?IS_CAUSE(During) -> {Origin, Evidence};
                 _ when To =:= Origin -> {Origin, maps:merge(#{during => message}, tag(Message))};
                 _ -> {Origin, #{during => sibling}}
             end,
@@ -293,8 +306,11 @@ called({_, _, call, {ets, _, _}, {Table, {Code, _, _} = Caller}, _}, _, Actor, E
   when is_atom(Table); is_reference(Table) ->
     case quorate_tree_events:caller(Caller) =:= user andalso is_outside_table(Table, Effects)
         andalso quorate_tree_outside:is_users_code(Code, Actor#actor.module) of
-        true -> hold(Actor#actor.server, outside_table, #{name => ets:info(Table, name)}, Effects);
-        false -> Effects
+        true ->
+            Cause = case doing(Actor) of {_, Evidence} -> Evidence; _ -> #{} end,
+            hold(Actor#actor.server, outside_table, Cause#{name => ets:info(Table, name)}, Effects);
+        false ->
+            Effects
     end;
 called({_, _, call, {'Elixir.Registry', dispatch, _}, Registry, _}, _, Actor, Effects)
   when is_atom(Registry) ->
@@ -306,24 +322,36 @@ called({_, _, call, {'Elixir.Registry', dispatch, _}, Registry, _}, _, Actor, Ef
     end;
 called({_, _, call, _, aliased, _}, Pid, Actor, Effects) ->
     put_actor(Pid, Actor#actor{lookup = aliased}, Effects);
-called({_, _, call, {'Elixir.Registry', Name, _}, {[First | _], _}, _}, Pid, Actor, Effects)
+called({_, _, call, {'Elixir.Registry', Name, _}, {[First | _], Caller}, _}, Pid, Actor, Effects)
   when Name =:= lookup; Name =:= whereis_name ->
-    Registry = case First of Key when is_tuple(Key) -> element(1, Key); _ -> First end,
-    case {registry(Registry, Effects), Actor#actor.lookup} of
-        {Keys, Lookup} when Keys =:= duplicate; Keys =:= unique, Lookup =/= aliased ->
-            put_actor(Pid, Actor#actor{lookup = {registry, Registry}}, Effects);
-        _ ->
-            put_actor(Pid, Actor#actor{lookup = none}, Effects)
+    case quorate_tree_outside:is_quorate(Caller) of
+        true -> Effects;
+        false -> put_actor(Pid, Actor#actor{lookup = lookup(First, Actor, Effects)}, Effects)
     end;
+called({_, _, call, {'Elixir.Registry', send, _}, {to, Name}, _}, Pid, Actor, Effects) ->
+    Lookup = lookup(Name, Actor, Effects),
+    found(case Lookup of none -> []; _ -> quorate_tree_outside:holders(Name) end, Pid,
+          Actor#actor{lookup = Lookup}, Effects);
 called({_, _, return_from, {'Elixir.Registry', _, _}, Result, _}, Pid,
-       #actor{lookup = {registry, Registry}} = Actor, Before) ->
-    Effects = put_actor(Pid, Actor#actor{lookup = none}, Before),
-    case finds_others(Result, Effects) of
-        true -> local_registry({lookup, Registry}, Actor, Effects);
-        false -> Effects
-    end;
+       #actor{lookup = {registry, _}} = Actor, Effects) ->
+    found(Result, Pid, Actor, Effects);
 called(_, _, _, Effects) ->
     Effects.
+
+lookup(Name, Actor, Effects) when tuple_size(Name) >= 2 ->
+    lookup(element(1, Name), Actor, Effects);
+lookup(Registry, #actor{lookup = Before}, Effects) ->
+    case registry(Registry, Effects) of
+        Keys when Keys =:= duplicate; Keys =:= unique, Before =/= aliased -> {registry, Registry};
+        _ -> none
+    end.
+
+found(Result, Pid, #actor{lookup = Lookup} = Actor, Before) ->
+    Effects = put_actor(Pid, Actor#actor{lookup = none}, Before),
+    case {Lookup, finds_others(Result, Effects)} of
+        {{registry, Registry}, true} -> local_registry({lookup, Registry}, Actor, Effects);
+        _ -> Effects
+    end.
 
 registry(Registry, Effects) when is_atom(Registry) ->
     case is_own(whereis(Registry), Effects) of

@@ -4,7 +4,8 @@
 %% OTP's. The hints of watched starts and of `check/3' are only about the user's.
 -module(quorate_tree_outside).
 
--export([is_client/2, is_users/1, is_users_code/2, is_system/1, is_table/2, registry/1, name/1]).
+-export([is_client/2, is_users/1, is_users_code/2, is_system/1, is_quorate/1, is_table/2]).
+-export([registry/1, holders/1, name/1]).
 
 -include("../quorate_tree_otp.hrl").
 
@@ -46,10 +47,17 @@ is_system(Pid) ->
         {false, _} -> true;
         {_, proc_lib} -> not is_users(Pid);
         {_, Module} ->
-            quorate_tree_events:caller({Module, init, 1}) =/= user
+            is_quorate({Module, init, 1})
                 orelse lists:member(application:get_application(Module),
                                     [{ok, Application} || Application <- ?SYSTEM])
     end.
+
+-spec is_quorate(Function :: mfa() | undefined) -> boolean().
+is_quorate({Module, _, _}) ->
+    Name = atom_to_list(Module),
+    lists:prefix("quorate_", Name) orelse lists:prefix("Elixir.Quorate.", Name);
+is_quorate(undefined) ->
+    false.
 
 -spec is_table(ets:table(), Own :: [pid()]) -> boolean().
 is_table(Table, Own) ->
@@ -59,6 +67,9 @@ is_table(Table, Own) ->
 %% @doc Only a unique key can be a name. Phoenix.PubSub also dispatches on the other nodes.
 -spec registry(atom()) -> unique | duplicate | other.
 registry(Registry) -> registry('Elixir.Registry', Registry).
+
+-spec holders(Via :: tuple()) -> [{pid(), Value :: term()}].
+holders(Via) -> holders('Elixir.Registry', element(1, Via), element(2, Via)).
 
 %% @doc Returns the registered name of a process, or else the module of a server.
 -spec name(pid()) -> atom().
@@ -82,6 +93,11 @@ runs_users_code(Pid, Module) ->
     end.
 
 %% The module is a variable for xref and Dialyzer, which run without Elixir.
+holders(Module, Registry, Key) ->
+    try Module:lookup(Registry, Key)
+    catch error:_ -> [] % it has exited
+    end.
+
 registry(Module, Registry) ->
     try Module:whereis_name({Registry, ?MODULE}) of
         _ -> unique

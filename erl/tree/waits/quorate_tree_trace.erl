@@ -72,8 +72,10 @@ local_data() ->
              || N <- [1, 2, 3]],
     [{Function, Write} || Function <- existing(ets, ?TABLE_WRITES, [2, 3, 4])]
         ++ [{Function, arguments()} || Function <- existing('Elixir.Registry', ?LOOKUPS, [1, 2])]
+        ++ [{Function, [{['$1', '_'], [], [{message, {{to, '$1'}}}]}]}
+            || Function <- existing('Elixir.Registry', [send], [2])]
         ++ [{Function, message(aliased)}
-            || Function <- existing('Elixir.Quorate.Tree.Registry', ?LOOKUPS, [1, 2])].
+            || Function <- existing('Elixir.Quorate.Tree.Registry', [send | ?LOOKUPS], [1, 2])].
 
 %% @doc After a crash, these turn the tracing of sends on.
 -spec terminates([module()]) -> [pattern()].

@@ -19,12 +19,14 @@
 %% Stand-ins, since Debian lacks these libraries.
 -define(LIBRARIES, [{?SCHEMA, "insert(_, _, Row, _) -> {ok, Row}."},
                     {'Elixir.Ecto.Query.Planner', "cache(Table, Row) -> {ets:insert(Table, Row)}."},
+                    {'Elixir.Ecto.Repo.Queryable', "all(Pool, _, _) -> {Pool ! checkout}."},
                     {telemetry, "execute(_, _, Handler) -> {Handler()}."}]).
 
 cases() -> hints() ++ [beside_a_debugger, check_gives_the_same_advice, check_knows_better].
 
 hints() ->
-    [effects_of_init, parts_of_a_start, a_message_with_a_pid, harmless_starts,
+    [effects_of_init, parts_of_a_start, a_state_machine,
+     a_message_with_a_pid, harmless_starts,
      where_the_guard_is_false, a_restore_is_judged, a_later_child, pids_handed_out, harmless_pids,
      outside_tables, local_registries, effects_of_terminate, pg_monitors].
 
@@ -53,7 +55,7 @@ effects_of_init(Config) -> on_node(Config, fun() ->
                {"sends a message to lobby", fun() -> lobby ! opened end},
                {"broadcasts through topics", fun dispatch/0},
                {"file:write_file/2", fun() -> file:write_file("/dev/null", "opened") end},
-               {"insert/4", fun() -> ?SCHEMA:insert(repo, name, row, []) end}],
+               {"database (Repo.insert)", fun() -> ?SCHEMA:insert(repo, name, row, []) end}],
     [begin
          start(init(Effect)),
          says(start_effect, ["ct_watched", Seen, "in init", "restoring()", "tree_accepts"]),
@@ -86,6 +88,15 @@ parts_of_a_start(Config) -> on_node(Config, fun() ->
     start(server(root, {continue, init(fun ct_watched:announce/0)})),
     says(start_effect, ["handle_continue"]),
     start(server(root, {continue, init(fun() -> once(fun ct_watched:announce/0) end)})),
+    is_silent()
+end).
+
+a_state_machine(Config) -> on_node(Config, fun() ->
+    Start = fun(Guards) -> start({gen_statem, start_link, [ct_watched_machine, Guards, []]}) end,
+    Start(false),
+    ?awaitMatch([start_effect], reasons()),
+    says(start_effect, ["writes to the database", "next_event", "handle_event(info, started"]),
+    Start(true),
     is_silent()
 end).
 
@@ -206,6 +217,8 @@ outside_tables(Config) -> on_node(Config, fun() ->
     run(fun() -> ets:insert(scores, {ann, 1}) end),
     says(outside_table, ["ct_watched", "scores"]),
     ?assertEqual([], ct_trees:info(hints)),
+    start(init(fun() -> ets:insert(scores, {ann, 0}) end)),
+    says(outside_table, ["Each start repeats that write", "restoring()"]),
     true = ets:delete(scores),
     start(init(fun() -> ets:new(scores, [named_table]) end)),
     run(fun() -> ets:insert(scores, {ann, 1}) end),
@@ -217,6 +230,8 @@ local_registries(Config) -> on_node(Config, fun() ->
     [begin start(init(fun() -> ok end)), run(Use), says(local_registry, Parts) end
      || {Use, Parts} <- [{fun dispatch/0, ["topics", "pg:join/2"]},
                          {fun() -> ?REGISTRY:lookup(names, bob) end, ["names", "alias"]},
+                         {fun() -> gen_server:cast({via, ?REGISTRY, {names, bob}}, hello) end,
+                          ["names"]},
                          {fun() -> ?REGISTRY:whereis_name({names, ann}) end, ["names"]}]],
     ?assertEqual([], ct_trees:info(hints)),
     Own = #{id => own, type => supervisor,
@@ -226,6 +241,7 @@ local_registries(Config) -> on_node(Config, fun() ->
         [] = pg:get_members(rooms),
         [] = ?ALIAS:lookup(names, bob),
         [_] = ?REGISTRY:lookup(names, a),
+        ok = gen_server:cast({via, ?REGISTRY, {names, a}}, fun(Same) -> Same end),
         [] = ?REGISTRY:lookup(own, rooms),
         ok = ?REGISTRY:dispatch(own, rooms, fun(_) -> ok end),
         State
@@ -296,7 +312,10 @@ check_gives_the_same_advice(Config) -> on_node(Config, fun() ->
     ?assertEqual(Running, lists:sort(Checked)),
     Cured = ct_watched:spec(init(fun() -> once(fun ct_watched:announce/0) end)),
     ?assertMatch({ok, #{advice := [], hints := []}}, check(Cured, #{durable => true}, get)),
-    ?assertMatch({ok, #{advice := []}}, check(ct_watched:spec(Init), true, get))
+    ?assertMatch({ok, #{advice := []}}, check(ct_watched:spec(Init), true, get)),
+    ?assertMatch({ok, #{advice := [#{reason := pid_handed_out}], warnings := []}},
+                 check({?MODULE, start_link, [alias]}, #{durable => true},
+                       {ask, fun(_) -> self() end}))
 end).
 
 check_knows_better(Config) -> on_node(Config, fun() ->
@@ -316,11 +335,14 @@ check_knows_better(Config) -> on_node(Config, fun() ->
     ?assertEqual([], Found(ct_watched:spec(Measured), #{}, get)),
     Query = fun(State) -> 'Elixir.Ecto.Query.Planner':cache(copies, {query}), State end,
     ?assertEqual([], Found(server(a, 0), #{}, Query)),
+    Read = fun() -> 'Elixir.Ecto.Repo.Queryable':all(lobby, query, []) end,
+    ?assertEqual([], Found(ct_watched:spec(init(Read)), #{}, get)),
     ct_trees:follow_log(),
     ?assertEqual({error, {ended, {shutdown, over}}},
                  check(server(a, 0), #{durable => true}, {stop, {shutdown, over}})),
     ct_trees:await_log("end the exercise before")
 end).
 
+start_link(alias) -> ct_plant:start_link({via, ?ALIAS, {names, <<"room">>}}, 0);
 start_link(key) -> ct_plant:start_link({via, ?REGISTRY, {names, "room"}}, 0);
 start_link(atom) -> ct_plant:start_link({global, the_room}, 0).
