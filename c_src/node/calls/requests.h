@@ -87,6 +87,7 @@ struct request {
     bool is_handled_here;       /* it is not forwarded */
     bool replaces_spec;         /* it has proposed a specification */
     uint32_t attempts;          /* to claim a worker, or to take a lock */
+    bool has_read_adopted;      /* acquire_lock: the state is no server's */
     uint64_t renewal_term;      /* in which renew_lock has reached the leader */
     bool has_renewed;           /* ... before the deadline */
     struct request_id id;       /* for its commands; number 0: none */

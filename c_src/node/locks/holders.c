@@ -36,7 +36,7 @@ static void answer_acquired(struct node *node, uint64_t number,
         sealing_fail(node, request, done->rv);
         return;
     }
-    /* An adopted state (registry/kept_states.h) may be that of a server. */
+    /* taking.c has refused the adopted states that it found to be chains. */
     if (chain_is(done->value)) {
         request_fail(node, request, ERR_EXISTS);
         return;
@@ -135,7 +135,8 @@ const struct handler holders_handlers[] = {
      .command = COMMAND_LOCK,
      .lead = taking_lead,
      .at_read = taking_at_read,
-     .applied = acquired},
+     .applied = acquired,
+     .stored = taking_stored},
     {.type = API_RENEW_LOCK,
      .repeat = HANDLER_AGAIN,
      .lead = renew,

@@ -42,6 +42,9 @@ size_t locks_list_of(const struct node *node, struct bytes id);
  * gets the result of LOCK. */
 void taking_lead(struct node *node, struct request *request);
 void taking_at_read(struct node *node, struct request *request);
+/* The stored() of acquire_lock, which may read an adopted state first. */
+void taking_stored(struct node *node, struct request *request,
+                   const struct state_completion *done);
 /* For applied(): returns the lock that the request has got, and sets its
  * `epoch`. NULL: the request has its answer. */
 struct lock *taking_result(struct node *node, struct request *request,

@@ -14,6 +14,8 @@
 #include "node/locks/internal.h"
 #include "node/postgres/postgres.h"
 #include "node/sandboxes/sandboxes.h"
+#include "registry/kept_states.h"
+#include "state/chain.h"
 
 enum { ATTEMPTS_MAX = 4 }; /* of a LOCK that the log refuses */
 
@@ -145,6 +147,46 @@ static void refuse(struct node *node, struct request *request, int rv)
     }
 }
 
+/* LOCK turns an adopted record (registry/kept_states.h) into that of a lock for
+ * good, and only its state tells whether it is a server's. */
+static bool must_read_state(const struct node *node,
+                            const struct request *request)
+{
+    const struct sandbox *sandbox =
+        registry_sandbox(&node->machine.registry, request->api.id);
+
+    return sandbox != NULL && kept_is_adopted(sandbox) &&
+           !request->has_read_adopted;
+}
+
+static void read_state(struct node *node, struct request *request)
+{
+    struct state_request read = {.type = STATE_READ,
+                                 .deadline_ms = request->deadline.key,
+                                 .user = request->number};
+    int rv;
+
+    ensure(states_find(node, request->api.id, &read));
+    request_phase(node, request, PHASE_REPLICAS);
+    rv = states_start(node, &read);
+    if (rv != 0) {
+        request_fail(node, request, rv);
+    }
+}
+
+void taking_stored(struct node *node, struct request *request,
+                   const struct state_completion *done)
+{
+    if (done->rv != 0) {
+        sealing_fail(node, request, done->rv);
+    } else if (chain_is(done->value)) {
+        request_fail(node, request, ERR_EXISTS);
+    } else {
+        request->has_read_adopted = true;
+        request_read(node, request);
+    }
+}
+
 /* `has_read`: the registry is known to be current, so a refusal is true. */
 static void take(struct node *node, struct request *request, bool has_read)
 {
@@ -162,6 +204,8 @@ static void take(struct node *node, struct request *request, bool has_read)
         request_read(node, request);
     } else if (rv != 0) {
         refuse(node, request, rv);
+    } else if (must_read_state(node, request)) {
+        read_state(node, request);
     } else if (!sandboxes_refuse_creation(node, request) &&
                !postgres_holds_creation(node, request)) {
         propose(node, request);

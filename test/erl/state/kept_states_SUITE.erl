@@ -47,7 +47,7 @@ an_older_file_of_entries_deletes_nothing(Config) ->
 
 an_accepted_loss_deletes_nothing(Config) ->
     {T, [A]} = cluster(Config, 1, []),
-    [Erased, Adopted | Deleted] = Ids = fill(T, [1], 6),
+    [Erased, Adopted, Plain | Deleted] = Ids = fill(T, [1], 6),
     Server = on(T, fun() ->
         ct_server:configure(#{options => #{sleep_after => 200, history => #{}}}),
         [{ok, _} = ct_server:call(<<"s">>, {add, Item}) || Item <- [first, second]],
@@ -84,14 +84,20 @@ an_accepted_loss_deletes_nothing(Config) ->
     ?assertMatch({_, _}, binary:match(Refusal, <<"ensure_sandbox">>)),
     ?assertMatch({ok, _}, create_counter(T, A, Adopted)),
     ?assertEqual([2], each(T, fun ct_evicting:count/1, [Adopted])),
+    ?assertEqual({error, already_exists}, ask(T, A, {quorum_manager, acquire_lock}, [Server])),
+    ?assertMatch({ok, #{status := {failed, entry_lost}}}, ask(T, A, {quorate, sandbox}, [Server])),
     ?assertEqual({ok, Items},
                  on(T, fun() -> ct_server:run(<<"s">>, fun(_, Now) -> {reply, Now, Now} end) end)),
+
+    %% Nothing says whose state this was.
+    {0, _, _} = cli(T, A, ["recover", "evicted", "--adopt", "--sandbox", binary_to_list(Plain)]),
+    ?assertMatch({ok, #{state := _}}, ask(T, A, {quorum_manager, acquire_lock}, [Plain])),
 
     ?assertMatch({64, _, _}, cli(T, A, ["recover", "evicted", "--adopt", "--delete-states"])),
     ?assertMatch({1, _, _}, cli(T, A, ["recover", "evicted", "--adopt", "--sandbox", "none"])),
     ?assertMatch({error, {badarg, ids}}, ask(T, A, {quorum_manager, erase_states}, [[1]])),
     ?assertEqual(ok, ask(T, A, {quorum_manager, erase_states}, [[Adopted]])),
-    ?assertMatch(#{<<"deleted">> := 4}, json(T, A, ["recover", "evicted", "--delete-states"])),
+    ?assertMatch(#{<<"deleted">> := 3}, json(T, A, ["recover", "evicted", "--delete-states"])),
     ?awaitMatch([0], lists:usort([stored(T, A, A, Id) || Id <- Deleted])),
     ?assertEqual([2, not_found], read(T, [Adopted, hd(Deleted)])),
     ?awaitMatch(false, has_finding(T, A, states_without_entry)),
