@@ -5,7 +5,8 @@
  * Sandboxes that fit nowhere stay, and are retried.
  *
  * A leader that was started by a drained node first hands the leadership over,
- * since that node is about to stop. */
+ * since that node is about to stop. If all other voters are drained too, it
+ * stays leader: they would only hand the leadership back. */
 #include "base/err.h"
 #include "node/scheduling/internal.h"
 #include "registry/relocations.h"
@@ -169,6 +170,45 @@ static void end_drain(struct node *node, const struct worker *worker)
     }
 }
 
+static bool is_drained(const struct node *node, const struct member *member)
+{
+    const struct worker *worker;
+    size_t position = 0;
+
+    while ((worker = map_next(&node->machine.registry.workers, &position)) !=
+           NULL) {
+        if (worker->standing == WORKER_DRAINING &&
+            member_is_embedded_in(member, worker->name)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A transfer holds up all writes until the successor has the whole log. */
+static bool may_succeed(const struct node *node, const struct member *member)
+{
+    return member != node->self && member_stays(member) &&
+           (membership_roles(consensus_membership(node), member->id) &
+            ROLE_VOTER) != 0 &&
+           consensus_has_log(node, member->id, consensus_commit_index(node)) &&
+           !is_drained(node, member);
+}
+
+/* Returns whether a transfer of the leadership has begun. */
+static bool hand_over(struct node *node)
+{
+    for (uint32_t i = 0; i < node->members.count; i++) {
+        const struct member *member = members_at(&node->members, i);
+
+        if (may_succeed(node, member) &&
+            consensus_transfer(node, member->id) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
 bool drains_are_under_way(const struct node *node)
 {
     const struct worker *worker;
@@ -199,10 +239,8 @@ void drains_turn(struct node *node)
             continue;
         }
         if (member_is_embedded_in(node->self, worker->name) &&
-            consensus_membership(node)->voter_count > 1 &&
-            node->now_ms >= scheduling->hand_over_ms) {
+            node->now_ms >= scheduling->hand_over_ms && hand_over(node)) {
             scheduling->hand_over_ms = node->now_ms + HAND_OVER_MS;
-            consensus_step_down(node);
             return;
         }
         if (controller_wall_s(node) >= worker->drain_until) {

@@ -257,6 +257,68 @@ static void what_is_left_is_named(void **state)
                         "{error,unknown_worker}");
 }
 
+static const char *const hosts[FIXTURE_MEMBERS] = {"a@127.0.0.1", "b@127.0.0.1",
+                                                   "c@127.0.0.1"};
+
+/* Three voters, each with the worker that has started it. */
+static int start_embedded(void **state)
+{
+    int rv = fixture_idle(state);
+    struct fixture *f = *state;
+    char text[64];
+
+    for (size_t i = 0; i < FIXTURE_MEMBERS; i++) {
+        (void)snprintf(text, sizeof(text), "quorate-%s", hosts[i]);
+        fixture_set(f, i, "name", text);
+        for (size_t k = 0; k < FIXTURE_MEMBERS; k++) {
+            (void)snprintf(text, sizeof(text), "quorate-%s=127.0.0.1:%u",
+                           hosts[k], (unsigned)f->members[k].port);
+            fixture_set(f, i, "member", text);
+        }
+        fixture_set(f, i, "election_timeout_ms", "1000");
+        fixture_set(f, i, "heartbeat_interval_ms", "40");
+        fixture_set(f, i, "ttl_owner_ms", "50000");
+        fixture_set(f, i, "ttl_leader_ms", "60000");
+    }
+    for (size_t i = 0; i < FIXTURE_MEMBERS; i++) {
+        fixture_start(f, i);
+    }
+    (void)fixture_leader(f);
+    for (size_t i = 0; i < FIXTURE_MEMBERS; i++) {
+        (void)fixture_worker(f, i, hosts[i], "[]");
+    }
+    await(f, f->node->machine.version == COMMAND_VERSION_MAX);
+    return rv;
+}
+
+static void drain_host(struct fixture *f, size_t host)
+{
+    (void)remote_ask(&f->remotes[0], "quorate", "drain", "['%s']", hosts[host]);
+    await(f, worker_of(f, hosts[host])->standing == WORKER_DRAINING);
+}
+
+static void the_leadership_goes_to_no_drained_node(void **state)
+{
+    enum { SEVERAL_TRANSFERS_MS = 300 };
+    struct fixture *f = *state;
+    size_t leader = 0;
+    size_t last;
+    uint64_t term;
+
+    while (f->members[leader].node != fixture_leader(f)) {
+        leader++;
+    }
+    last = (leader + 2) % FIXTURE_MEMBERS;
+    term = consensus_term(f->members[leader].node);
+    drain_host(f, (leader + 1) % FIXTURE_MEMBERS);
+    drain_host(f, leader);
+    await(f, consensus_is_leader(f->members[last].node));
+    drain_host(f, last);
+    fixture_pass(f, SEVERAL_TRANSFERS_MS);
+    assert_true(consensus_is_leader(f->members[last].node));
+    assert_int_equal(consensus_term(f->members[last].node), term + 1);
+}
+
 int main(void)
 {
 #define TEST(name) \
@@ -270,6 +332,8 @@ int main(void)
         TEST(a_plan_moves_a_few_at_a_time),
         TEST(a_clock_that_jumps_ends_no_drain_and_no_pause),
         TEST(what_is_left_is_named),
+        cmocka_unit_test_setup_teardown(the_leadership_goes_to_no_drained_node,
+                                        start_embedded, fixture_close),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
