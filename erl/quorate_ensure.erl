@@ -13,7 +13,7 @@
 %% exits. Meanwhile health notes `boot_starts_failing'. Every node may have the same child.
 -module(quorate_ensure).
 
--export([child_spec/1, start_link/2]).
+-export([child_spec/1, child_spec/2, start_link/2]).
 
 -export_type([what/0]).
 
@@ -34,14 +34,16 @@ child_spec(#{supervisor := Supervisor, child := Child} = What) ->
     child_spec({Supervisor, Child}, {quorate_supervisor, start_child, Arguments}).
 
 %% @private
+-spec child_spec(Name :: term(), {module(), atom(), [term()]}) -> supervisor:child_spec().
+child_spec(Name, Call) ->
+    #{id => {?MODULE, Name}, start => {?MODULE, start_link, [Name, Call]}, restart => transient}.
+
+%% @private
 -spec start_link(Name :: term(), {module(), atom(), [term()]}) -> {ok, pid()}.
 start_link(Name, Call) ->
     {ok, proc_lib:spawn_link(fun() -> attempt(text(Name), Call, ?PAUSE_MS, []) end)}.
 
 %% Internals
-
-child_spec(Name, Call) ->
-    #{id => {?MODULE, Name}, start => {?MODULE, start_link, [Name, Call]}, restart => transient}.
 
 attempt(Name, Call, Pause, Logged) ->
     case outcome(Call) of

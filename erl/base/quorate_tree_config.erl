@@ -5,7 +5,7 @@
 -module(quorate_tree_config).
 
 -export([check/1, configure/1, read/0, rules/0, configure_carry/1, carry/0]).
--export([is_call_grace/1, configure_call_grace/1, call_grace/0]).
+-export([check_call_grace/1, configure_call_grace/1, call_grace/0, default_call_grace/0]).
 -export([configure_retry_timers/1, retries_timers/0]).
 -export([hints/0, check_accepts/1, configure_accepts/1, accepted/0, accepts/2]).
 
@@ -76,8 +76,14 @@ retries_timers() ->
         _ -> persistent_term:get({?MODULE, retry_timers}, false)
     end.
 
--spec is_call_grace(term()) -> boolean().
-is_call_grace(Ms) -> is_integer(Ms) andalso Ms >= ?GRACE_MS andalso Ms =< ?GRACE_MAX_MS.
+-spec check_call_grace(term()) -> ok | {error, {Min :: pos_integer(), Max :: pos_integer()}}.
+check_call_grace(Ms) when is_integer(Ms), Ms >= ?GRACE_MS, Ms =< ?GRACE_MAX_MS -> ok;
+check_call_grace(_) -> {error, {?GRACE_MS, ?GRACE_MAX_MS}}.
+
+%% @doc A saved call that outlasts its caller's timeout may still end, which saves a rollback. This
+%% is also all that a call gets in a handover.
+-spec default_call_grace() -> pos_integer().
+default_call_grace() -> ?GRACE_MS.
 
 -spec configure_call_grace(pos_integer() | default) -> ok.
 configure_call_grace(default) -> configure_call_grace(?GRACE_MS);
@@ -87,9 +93,9 @@ configure_call_grace(Ms) -> persistent_term:put({?MODULE, call_grace}, Ms).
 -spec call_grace() -> pos_integer().
 call_grace() ->
     Ms = application:get_env(quorate, tree_call_grace, none),
-    case is_call_grace(Ms) of
-        true -> Ms;
-        false -> persistent_term:get({?MODULE, call_grace}, ?GRACE_MS)
+    case check_call_grace(Ms) of
+        ok -> Ms;
+        {error, _} -> persistent_term:get({?MODULE, call_grace}, ?GRACE_MS)
     end.
 
 -spec hints() -> [hint(), ...].

@@ -191,10 +191,12 @@ tree_carry(Known) ->
     maps:with([tree_carry], Known).
 
 tree_call_grace(#{tree_call_grace := Ms}) ->
-    case quorate_tree_config:is_call_grace(Ms) of
-        true -> #{tree_call_grace => Ms};
-        false -> invalid("tree_call_grace is a number of milliseconds from 5000 to 3600000, "
-                         "not ~0tp", [Ms])
+    case quorate_tree_config:check_call_grace(Ms) of
+        ok ->
+            #{tree_call_grace => Ms};
+        {error, {Min, Max}} ->
+            invalid("tree_call_grace is a number of milliseconds from ~b to ~b, not ~0tp",
+                    [Min, Max, Ms])
     end;
 tree_call_grace(_) ->
     #{}.

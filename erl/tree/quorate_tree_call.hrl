@@ -1,10 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% A request to a tree's wrapper. quorate_tree_control sets the fields from `until' on.
 
-%% A saved call that outlasts its caller's timeout may still end, which saves a rollback. It gets
-%% the setting `tree_call_grace' for that, but only this much in a handover.
--define(GRACE_MS, 5000).
-
 %% With this, the request is `{call, Target, Action}' of quorate_tree_relay_protocol.
 -record(relayed,
         {id :: quorate_tree_relay_protocol:mail_id(),
@@ -20,7 +16,7 @@
          %% The `stop' that it follows.
          saves_stop_of = none :: {Relay :: binary(), quorate_tree_relay_protocol:target()} | none,
          ms :: pos_integer(),
-         grace = ?GRACE_MS :: pos_integer(),
+         grace = quorate_tree_config:default_call_grace() :: pos_integer(),
          process :: pid() | undefined,             % that is called, or runs the function
          until = 0 :: quorate_deadline:deadline(),
          order = 0 :: non_neg_integer(),           % of its arrival

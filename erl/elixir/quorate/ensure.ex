@@ -27,10 +27,10 @@ defmodule Quorate.Ensure do
 
     case what do
       %{id: id, child: child} when map_size(what) == 2 ->
-        spec(id, {Quorate, :ensure_sandbox, [id, child, options]})
+        :quorate_ensure.child_spec(id, {Quorate, :ensure_sandbox, [id, child, options]})
 
       %{supervisor: supervisor, child: child} when map_size(what) == 2 ->
-        spec(
+        :quorate_ensure.child_spec(
           {supervisor, child},
           {Quorate.Supervisor, :start_child, [supervisor, child, options]}
         )
@@ -38,10 +38,5 @@ defmodule Quorate.Ensure do
       _ ->
         raise ArgumentError, "Quorate.Ensure needs :child, and either :id or :supervisor"
     end
-  end
-
-  defp spec(name, call) do
-    start = {:quorate_ensure, :start_link, [name, call]}
-    %{id: {__MODULE__, name}, start: start, restart: :transient}
   end
 end

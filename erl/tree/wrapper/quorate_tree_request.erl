@@ -84,9 +84,10 @@ abandon(_, _, Call) ->
 %% @doc A handover doesn't wait for the longer grace, as a supervisor doesn't wait for a busy child.
 -spec cut_grace(#call{}, Now :: time()) -> #call{}.
 cut_grace(#call{process = undefined} = Call, _) ->
-    Call#call{grace = ?GRACE_MS};
+    Call#call{grace = quorate_tree_config:default_call_grace()};
 cut_grace(#call{until = Until, grace = Grace} = Call, Now) ->
-    Call#call{until = min(Until, max(Until - Grace, Now) + ?GRACE_MS), grace = ?GRACE_MS}.
+    Short = quorate_tree_config:default_call_grace(),
+    Call#call{until = min(Until, max(Until - Grace, Now) + Short), grace = Short}.
 
 %% @doc Limits the time for which a handover waits for a call.
 -spec drain(#call{}, Now :: time()) -> #call{}.
