@@ -134,10 +134,11 @@ resume(#parent{freeze = Freeze} = Parent) ->
     Parent#parent{freeze = none}.
 
 %% The worker sees only what passes the channel, and would let a sandbox sleep that works.
-look(#parent{reductions = Before} = Parent) ->
+look(#parent{reductions = Before, child = Child} = Parent) ->
     Now = reductions(Parent),
     IsIdle = fun({Pid, Count}) -> Count - maps:get(Pid, Before, -?NOISE - 1) =< ?NOISE end,
-    case lists:all(IsIdle, maps:to_list(Now)) of
+    IsBusy = is_map_key(Child, Now) andalso quorate_callers:is_busy(Child),
+    case not IsBusy andalso lists:all(IsIdle, maps:to_list(Now)) of
         false -> quorate_inside:tell(active);
         true -> ok
     end,

@@ -12,7 +12,7 @@
 %% its dictionary.
 -module(quorate_callers).
 
--export([are_waiting/1, waiting/1]).
+-export([are_waiting/1, waiting/1, set_busy/1, is_busy/1]).
 
 %% The modules in which callers wait.
 -define(CALLS(Module), (Module =:= gen orelse Module =:= quorate_owner_call)).
@@ -44,6 +44,18 @@ waiting(Pids) ->
     lists:usort(Busy ++ Shared ++ [Watcher || {Watcher, Leader} <- Watchers,
                                               is_caller(maps:get(Watcher, Known), Leader) orelse
                                                   quorate_route_calls:is_calling(Watcher, Pids)]).
+
+-spec set_busy(boolean()) -> ok.
+set_busy(IsBusy) ->
+    _ = put('$quorate_busy', IsBusy),
+    ok.
+
+-spec is_busy(pid()) -> boolean().
+is_busy(Pid) ->
+    case process_info(Pid, dictionary) of
+        {_, Dictionary} -> lists:member({'$quorate_busy', true}, Dictionary);
+        undefined -> false
+    end.
 
 %% Internals
 

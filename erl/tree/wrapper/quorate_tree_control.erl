@@ -6,7 +6,7 @@
 -module(quorate_tree_control).
 
 -export([new/0, step/3, wake_at/1, active/1, unsaved/1, is_behind/2, is_running/1, is_at_rest/1]).
--export([is_saving/1]).
+-export([is_saving/1, runs_saved_call/1]).
 
 -export_type([control/0, event/0, effect/0, job/0, cause/0]).
 
@@ -118,6 +118,11 @@ is_saving(#control{phase = Phase}) -> Phase =/= idle.
 -spec is_at_rest(control()) -> boolean().
 is_at_rest(#control{phase = idle, mode = running, update = none, wake_at = never}) -> true;
 is_at_rest(#control{}) -> false.
+
+-spec runs_saved_call(control()) -> boolean().
+runs_saved_call(#control{phase = {open, _}}) -> true;
+runs_saved_call(#control{phase = {closing, Running, _}}) -> Running > 0;
+runs_saved_call(#control{}) -> false.
 
 %% Internals: events
 

@@ -293,6 +293,8 @@ step(Event, Wrapper) -> step(with_grace(Event), quorate_deadline:now_ms(), queue
 %% deliveries of thousands of waiting casts, so they must not be copied for each.
 step(Event, Now, Earlier, #wrapper{control = Before} = Wrapper) ->
     {Control, New} = quorate_tree_control:step(Event, Now, Before),
+    %% Its caller may have given up, and a sleep would cut its grace.
+    ok = quorate_callers:set_busy(quorate_tree_control:runs_saved_call(Control)),
     carry_out(lists:foldl(fun queue:in/2, Earlier, New), Now, Wrapper#wrapper{control = Control}).
 
 %% A function of `run' is killed at its timeout.

@@ -13,7 +13,7 @@
 %% More than the default.
 -define(SLOW_MS, 6000).
 
-cases() -> [slow_calls_finish, a_handover_does_not_wait].
+cases() -> [slow_calls_finish, a_handover_does_not_wait, a_slow_call_keeps_its_tree_awake].
 
 slow_calls_finish(Config) -> on_node(Config, fun() ->
     ok = create(),
@@ -44,10 +44,22 @@ a_handover_does_not_wait(Config) -> on_node(Config, fun() ->
     ?assertEqual(1, state(a))
 end).
 
-create() ->
+%% Nobody waits for the reply any more, and a sleep would cut the grace.
+a_slow_call_keeps_its_tree_awake(Config) -> on_node(Config, fun() ->
+    ok = create(#{sleep_after => 500}),
+    Server = begin_slow_call(fun(Slow) -> quorate:call({tree, a}, Slow, #{timeout => 1000}) end),
+    timer:sleep(?SLOW_MS + 2000),
+    Server ! go,
+    ct_releases:await_status(tree, sleeping),
+    ?assertEqual(2, state(a))
+end).
+
+create() -> create(#{}).
+
+create(Options) ->
     ok = application:set_env(quorate, tree_call_grace, 3600000),
     Start = {ct_plant, start_link, [{via, quorate_tree, {tree, a}}, 0]},
-    ct_trees:create([#{id => a, start => Start}], #{tree => #{durable => true}}),
+    ct_trees:create([#{id => a, start => Start}], Options#{tree => #{durable => true}}),
     {ok, 1} = saved(a, add),
     ok.
 
