@@ -20,7 +20,7 @@ groups() ->
     Both = [options_by_rpc, a_large_tree, requested_patches_keep_their_error,
             held_timers_outlast_the_old_worker],
     [{with_0_11_0, [], [timers_and_monitors_go_back_and_forth,
-                        a_durable_tree_goes_back_and_forth | Both]},
+                        a_durable_tree_goes_back_and_forth, a_postponed_timer_goes_back | Both]},
      {with_0_10_0, [], [timers_and_monitors_go_back_and_forth | Both]},
      {with_0_9_0, [], [what_0_9_0_could_carry_starts_there, any_other_tree_waits,
                        carry_state_lets_it_go_back | Both]}].
@@ -68,6 +68,29 @@ a_durable_tree_goes_back_and_forth(Config) -> ct_trees:on_node(Config, fun() ->
      end || Node <- [?config(old, Config), node()]],
     Carried = [{canceled, x, true}, {demonitored, y, true}],
     ?assertEqual({[{canceled, x, true} | Carried ++ Carried], []}, {state([]), ct_waits:awaited()})
+end).
+
+%% 0.11.0 takes it for an ordinary timer, and can resend a timer that is set aside.
+a_postponed_timer_goes_back(Config) -> ct_trees:on_node(Config, fun() ->
+    Old = ?config(old, Config),
+    Crash = fun(IsRetried) ->
+        ok = application:set_env(quorate, tree_retry_timers, IsRetried),
+        Id = ct_poller:create(send_after, child, #{durable => true}),
+        {ok, _} = quorate:move_sandbox(Id, node(), ?WAIT),
+        ct_poller:outage(crash),
+        ?awaitMatch([_], ct_poller:findings()),
+        ct_poller:outage(none),
+        {ok, #{worker := Old}} = quorate:move_sandbox(Id, Old, ?WAIT),
+        Id
+    end,
+    Postponed = Crash(true),
+    ct_poller:await_polls(Postponed),
+    ?assertMatch([[_], []], [ct_poller:info(Postponed, Key) || Key <- [timers, set_aside]]),
+    ct_poller:remove_all(),
+    SetAside = Crash(false),
+    ok = quorate_tree:resend(SetAside, all),
+    ct_poller:await_polls(SetAside),
+    ct_poller:remove_all()
 end).
 
 %% The time to wake has passed when 0.9.0 runs the root, which must not get a message for it.

@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% Trees with a server that knows nothing of Quorate, and polls a service that may have an outage.
+%% Trees with a server that polls a service that may have an outage.
 %% Their supervisors and sandboxes have the usual limits on restarts.
 -module(ct_poller).
 -compile([export_all, nowarn_export_all]).
@@ -21,7 +21,7 @@ create(Loop, Place, Tree, Options) ->
                strict_child -> ct_plant:tree([Child], #{intensity => 1})
            end,
     {ok, _} = quorate:create_sandbox(Id, Spec, maps:merge(?WAIT#{tree => Tree}, Options)),
-    put({?MODULE, Id}, case Place of root -> []; _ -> poller end),
+    put({?MODULE, Id}, true),
     ok = call(Id, start),
     Id.
 
@@ -38,8 +38,14 @@ outage(What) ->
     persistent_term:put(?MODULE, What).
 
 call(Id, Request) ->
-    {ok, Reply} = quorate:call({Id, get({?MODULE, Id})}, Request, ?WAIT#{save => true}),
+    {ok, Reply} = quorate:call(server(Id), Request, ?WAIT#{save => true}),
     Reply.
+
+server(Id) ->
+    case binary:match(Id, <<" root ">>) of
+        nomatch -> {Id, poller};
+        _ -> {Id, []}
+    end.
 
 info(Id, Key) ->
     {ok, Info} = quorate_tree:info(Id),
@@ -72,11 +78,15 @@ findings() ->
 
 %% The server
 
-init(state_timeout) -> {ok, idle, 0};
-init(of_init) -> {ok, arm(#{loop => of_init, polls => 0})};
-init(Loop) -> {ok, #{loop => Loop, polls => 0}}.
+init(state_timeout) ->
+    {ok, idle, 0};
+init(of_init) ->
+    put('$restoring', quorate_tree:restoring()), % such a key isn't saved
+    {ok, arm(#{loop => of_init, polls => 0})};
+init(Loop) ->
+    {ok, #{loop => Loop, polls => 0}}.
 
-handle_call(start, _, #{loop := of_init} = State) ->
+handle_call(start, _, #{loop := Loop} = State) when Loop =:= of_init; Loop =:= no_timer ->
     {reply, ok, State};
 handle_call(start, _, #{loop := interval} = State) ->
     {ok, _} = timer:send_interval(?PERIOD_MS, poll),
@@ -88,18 +98,24 @@ handle_call(start, _, State) ->
 handle_call(cancel, _, #{timer := Timer} = State) ->
     {reply, erlang:cancel_timer(Timer), maps:remove(timer, State)};
 %% This outage reaches other nodes and isolated trees.
-handle_call({outage, Ms}, _, State) ->
-    {reply, ok, State#{down_until => os:system_time(millisecond) + Ms}};
+handle_call({outage, IsDown}, _, State) ->
+    {reply, ok, State#{is_down => IsDown}};
+handle_call(restoring, _, State) ->
+    {reply, get('$restoring'), State};
+handle_call({slow, Ms}, _, State) ->
+    timer:sleep(Ms),
+    {reply, ok, State#{slow => Ms}};
+handle_call(slow, _, State) ->
+    {reply, maps:get(slow, State, none), State};
 handle_call(polls, _, #{polls := Polls} = State) ->
     {reply, Polls, State}.
 
 handle_info({timeout, Timer, poll}, #{timer := Timer} = State) ->
     handle_info(poll, State);
+handle_info(poll, #{is_down := true}) ->
+    exit(econnrefused);
 handle_info(poll, #{polls := Polls} = State) ->
-    case os:system_time(millisecond) < maps:get(down_until, State, 0) of
-        true -> exit(econnrefused);
-        false -> {noreply, arm(State#{polls := Polls + poll()})}
-    end;
+    {noreply, arm(State#{polls := Polls + poll()})};
 handle_info({'DOWN', _, _, _, _}, _) ->
     exit(bug).
 

@@ -16,7 +16,8 @@
 cases() ->
     [a_root, handle_continue_may_ask, a_later_callback_gets_false, a_plain_tree, kinds_of_children,
      a_child_restarts_alone, on_restart_fresh, restart_child_begins_anew, dynamic_children,
-     a_server_starts_a_successor, a_reset_child, a_changed_id_is_reported].
+     a_server_starts_a_successor, a_reset_child, a_rollback, thousands_of_named_children,
+     a_changed_id_is_reported].
 
 a_root(Config) -> on_node(Config, fun() ->
     ?assertNot(quorate_tree:restoring()),
@@ -143,6 +144,27 @@ a_changed_id_is_reported(Config) -> on_node(Config, fun() ->
     ?assertEqual({true, 0}, {answer(a), state(b)}),
     ct_trees:await_log("restoring? was true for ct_plant, which has got no state"),
     ?awaitMatch([<<"restoring? was true for ct_plant", _/binary>>], notes())
+end).
+
+a_rollback(Config) -> on_node(Config, fun() ->
+    create([named(a, asks(a))], ?DURABLE),
+    {false, {ok, 1}} = {answer(a), saved(a, add)},
+    {error, _} = ct_trees:run(fun() -> 2 = gen_server:call(a, add), exit(bug) end, #{save => true}),
+    ?assertEqual({true, 1, []}, {answer(a), state(a), notes()})
+end).
+
+thousands_of_named_children(Config) -> on_node(Config, fun() ->
+    Numbers = lists:seq(1, 2000),
+    ok = persistent_term:put(?MODULE, asks(child)),
+    Answers = fun() -> lists:usort([answer(child) || _ <- Numbers]) end,
+    create([ct_plant:dynamic(pool, permanent)], ?DURABLE),
+    Start = fun(N) ->
+        {ok, _} = supervisor:start_child(pool, [{via, quorate_tree, {tree, N}}, fun ?MODULE:ask/0])
+    end,
+    {ok, ok} = ct_trees:run(fun() -> lists:foreach(Start, Numbers) end, #{save => true}),
+    ?assertEqual([false], Answers()),
+    cycle(),
+    ?assertEqual({[true], []}, {Answers(), notes()})
 end).
 
 %% Internals

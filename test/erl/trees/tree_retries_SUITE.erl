@@ -77,7 +77,8 @@ end).
 
 without_the_setting(Config) -> on_node(Config, false, fun() ->
     ok = ct_trees:follow_log(),
-    [Resent, Discarded] = Ids = [create(send_after, root, ?DURABLE), create(send_after, child, #{})],
+    [Resent, Discarded] = Ids =
+        [create(send_after, root, ?DURABLE), create(send_after, child, #{})],
     ct_poller:outage(crash),
     [?awaitMatch([#{reason := message}], catch info(Id, set_aside)) || Id <- Ids],
     ct_trees:await_log("The setting tree_retry_timers"),
