@@ -11,6 +11,7 @@
 #include "base/err.h"
 #include "etf/build.h"
 #include "node/locks/internal.h"
+#include "node/postgres/postgres.h"
 #include "state/chain.h"
 
 static struct lock *lock_of(const struct node *node,
@@ -79,6 +80,12 @@ static void renew(struct node *node, struct request *request)
     request_read(node, request);
 }
 
+/* The cluster that has adopted the lock grants it after one `ttl`. */
+static bool was_adopted(const struct node *node, const struct lock *lock)
+{
+    return postgres_was_adopted(node) && postgres_stores(lock->sandbox);
+}
+
 /* The read shows that no later leader was elected before the renewal, and such
  * a leader begins the deadline again. A deposed leader's read succeeds too,
  * through its successor, so this member must still lead in the same term. */
@@ -89,7 +96,8 @@ static void renew_at_read(struct node *node, struct request *request)
     if (!consensus_is_leader(node) ||
         consensus_term(node) != request->renewal_term) {
         request_again(node, request);
-    } else if (lock == NULL || !request->has_renewed) {
+    } else if (lock == NULL || !request->has_renewed ||
+               was_adopted(node, lock)) {
         request_refuse(node, request, "expired");
     } else if (!mode_may_place(&node->machine)) {
         /* Another cluster may get this lock, and can't learn of renewals. */

@@ -16,7 +16,7 @@ suite() -> [{timetrap, {seconds, 120}}].
 
 all() ->
     [after_a_kill, after_deployments, the_row_knows_before_the_holder, a_renewal_writes_nothing,
-     an_outage_grants_nothing, a_lost_row_is_reported].
+     an_outage_grants_nothing, an_adopted_cluster_renews_nothing, a_lost_row_is_reported].
 
 init_per_suite(Config) -> ct_database:open(?MODULE, Config).
 
@@ -96,6 +96,23 @@ an_outage_grants_nothing(Config) ->
     ?assertMatch(#{state := kept}, acquire(At, <<"free">>)),
     ?assertEqual({ok, kept}, read(At, <<"held">>)).
 
+%% Without `postgres_failover', the old cluster keeps its majority, and finds the adoption later.
+an_adopted_cluster_renews_nothing(Config) ->
+    Url = test_postgres:url(ct_database:server(Config)),
+    Old = start_without_failover(Config, [ct_database:url_file(Config, "old", Url)]),
+    _ = ct_database:await_status(Old, ready),
+    AtOld = ct_stored_locks:await_version(ct_stored_locks:embedded(Old)),
+    Epoch = hold(AtOld, <<"id">>, kept, ?LONG_MS),
+    _ = ct_database:url_file(Config, "old", Url ++ "-missing"),
+    _ = ct_database:disconnect(Config),
+    New = start_without_failover(Config, [{adopt_after, "5s"}]),
+    true = ct_database:await_readiness(New, ok),
+    _ = held_for_nobody(ct_stored_locks:embedded(New), <<"id">>, Epoch),
+    ?assertEqual(ok, locks(AtOld, renew_lock, [<<"id">>, Epoch])),
+    _ = ct_database:url_file(Config, "old", Url),
+    _ = ct_database:await_status(Old, fenced, "adopted"),
+    ?assertEqual({error, expired}, locks(AtOld, renew_lock, [<<"id">>, Epoch])).
+
 %% Neither this cluster nor its successor gives the lock to a holder that would begin empty.
 a_lost_row_is_reported(Config) ->
     {Node, At} = start(Config, []),
@@ -113,3 +130,6 @@ a_lost_row_is_reported(Config) ->
 start(Config, Settings) ->
     Node = ct_takeover:start(Config, Settings),
     {Node, ct_stored_locks:await_version(ct_stored_locks:embedded(Node))}.
+
+start_without_failover(Config, Settings) ->
+    ct_nodes:run_application(ct_takeover:boot(Config), Settings).
