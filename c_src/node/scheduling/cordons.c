@@ -6,7 +6,7 @@
 #include "base/numbers.h"
 #include "node/scheduling/internal.h"
 #include "placement/explain.h"
-#include "registry/evicted.h"
+#include "registry/records.h"
 #include "registry/releases.h"
 
 #include <stdio.h>
@@ -180,7 +180,7 @@ static bool search_sandboxes(struct node *node, struct cordon_risk *ret_risk)
         choice.options = sandbox->options;
         choice.module = missing_code_module(sandbox->spec);
         kind = kind_of(registry, sandbox, choice.module);
-        if (sandbox->status == SANDBOX_FAILED ||
+        if (sandbox->is_lock || sandbox->status == SANDBOX_FAILED ||
             sandbox->status == SANDBOX_STOPPING ||
             cordons->safe[kind % CORDONS_KINDS] == kind) {
             continue;
@@ -199,10 +199,11 @@ static bool search_sandboxes(struct node *node, struct cordon_risk *ret_risk)
 /* Their options aren't in memory, so they are taken to fit any worker. */
 static bool search_evicted(struct node *node, struct cordon_risk *ret_risk)
 {
+    const struct registry *registry = &node->machine.registry;
     const struct sandbox sleeping = {.status = SANDBOX_SLEEPING};
     const struct selector_choice choice = {.may_start = true};
 
-    return evicted_count(&node->machine.registry) > 0 &&
+    return records_count(registry, RECORDS_SANDBOXES).evicted > 0 &&
            find_risk(node, &sleeping, &choice, ret_risk);
 }
 

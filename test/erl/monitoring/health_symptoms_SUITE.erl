@@ -23,7 +23,7 @@ groups() ->
                          a_start_with_timers_hangs, readiness_follows_the_members_lease,
                          a_nodes_certificate_expires, a_hung_database_fails_only_tolerance,
                          a_pending_takeover_fails_only_ready, an_empty_node_beside_a_lost_majority,
-                         a_cordon_holds_the_needed_capacity]}].
+                         a_cordon_holds_the_needed_capacity, locks_need_no_worker]}].
 
 init_per_testcase(Case, Config) -> [{site, ct_site:open(Case, kind(Case))} | Config].
 
@@ -77,6 +77,18 @@ a_cordon_holds_the_needed_capacity(Config) ->
     {0, _} = cli(Site, A, ["worker", "uncordon", name(A)]),
     Open([k7, k8, k9, k10]),
     ?assertMatch({0, _}, gate(Site, B, "tolerance", 60)).
+
+%% One lock is held, and the other is evicted.
+locks_need_no_worker(Config) ->
+    {Site, [A, B, C]} = start(Config, ?THREE, [{settings, #{sleeping_max => 0}}]),
+    [{0, _} = cli(Site, A, ["worker", "cordon", name(Node)]) || Node <- [A, B]],
+    ?assertMatch({0, _}, gate(Site, C, "tolerance", 60)),
+    ?awaitMatch({ok, _}, on(A, fun() -> quorate:save_state(unowned, kept) end)),
+    ?assertMatch({ok, _}, on(A, fun() -> quorate:acquire_lock(held, #{ttl => 60000}) end)),
+    ?awaitMatch(#{locks_held := 1, locks_evicted := 1}, on(C, fun quorate:status/0)),
+    ?assertMatch({0, _}, gate(Site, C, "tolerance", 20)),
+    ok = on(A, fun() -> ct_shop:open_room(plain, #{}) end),
+    ok = refuses(Site, C, "tolerance", "uncordon [ab]@").
 
 needs_uncordon(Site, Node, Cordoned) ->
     refuses(Site, Node, "tolerance", ["quorate worker uncordon ", name(Cordoned)]).
