@@ -14,26 +14,31 @@
 
 suite() -> [{timetrap, {minutes, 3}}].
 
-all() -> [{group, with_0_11_0}, {group, with_0_10_0}, {group, with_0_9_0}].
+all() -> [{group, with_0_11_0}, {group, old_member}, {group, with_0_10_0}, {group, with_0_9_0}].
 
 groups() ->
     Both = [options_by_rpc, a_large_tree, requested_patches_keep_their_error,
             held_timers_outlast_the_old_worker],
     [{with_0_11_0, [], [timers_and_monitors_go_back_and_forth,
                         a_durable_tree_goes_back_and_forth, a_postponed_timer_goes_back | Both]},
+     {old_member, [], [hints_need_no_new_member]},
      {with_0_10_0, [], [timers_and_monitors_go_back_and_forth | Both]},
      {with_0_9_0, [], [what_0_9_0_could_carry_starts_there, any_other_tree_waits,
                        carry_state_lets_it_go_back | Both]}].
 
 init_per_group(with_0_11_0, Config) -> start("0.11.0", Config);
+init_per_group(old_member, Config) ->
+    start("0.11.0", #{program => upgrade_release:path("0.11.0", "priv/quorate")}, Config);
 init_per_group(with_0_10_0, Config) -> start("0.10.0", Config);
 init_per_group(with_0_9_0, Config) -> start("0.9.0", Config).
 
-start(Release, Config) ->
+start(Release, Config) -> start(Release, #{}, Config).
+
+start(Release, Program, Config) ->
     Context = quorate_ct:start(tree_waits_upgrade),
     Voters = lists:zip(["a"], quorate_ct:free_ports(1)),
-    Member = quorate_ct:start_member(
-               Context, quorate_ct:member(Context, "a", Voters, ct_cluster:long_leases())),
+    Planned = quorate_ct:member(Context, "a", Voters, ct_cluster:long_leases()),
+    Member = quorate_ct:start_member(Context, maps:merge(Planned, Program)),
     New = quorate_ct:worker(Context, "new", [Member], #{}),
     Ebin = upgrade_release:path(Release, "ebin"),
     Old = quorate_ct:attach(quorate_ct:node(Context, "old", #{ebin => Ebin}), [Member], #{}),
@@ -91,6 +96,20 @@ a_postponed_timer_goes_back(Config) -> ct_trees:on_node(Config, fun() ->
     ok = quorate_tree:resend(SetAside, all),
     ct_poller:await_polls(SetAside),
     ct_poller:remove_all()
+end).
+
+%% The note about the lost timer comes in the same keep-alives as the hint.
+hints_need_no_new_member(Config) -> ct_trees:on_node(Config, fun() ->
+    Time = erlang:monotonic_time(),
+    create(ct_plant:server(root, 0), #{tree => #{durable => true}}),
+    move(node()),
+    ok = call([], fun(_) -> Time end),
+    ?assertMatch([#{reason := monotonic_time}], ct_trees:info(advice)),
+    ok = call([], fun(_) -> {ok, _} = timer:apply_after(?HOUR, erlang, node, []), Time end),
+    ?awaitMatch([tree_parts_left_out],
+                [Name || #{name := Name} <- map_get(notes, quorate:perform_health_check()),
+                         Name =:= tree_parts_left_out orelse Name =:= tree_hints]),
+    [begin move(Node), ?assertEqual(Time, state([])) end || Node <- [?config(old, Config), node()]]
 end).
 
 %% The time to wake has passed when 0.9.0 runs the root, which must not get a message for it.
