@@ -140,7 +140,8 @@ accepted(Module, Hints) when length(Hints) >= 0 ->
             Hints;
         [Unknown | _] ->
             Text = {"has the unknown hint ~ts for ~ts; ~ts",
-                    [{key, Unknown}, {value, Module}, quorate_wording:suggestion(Unknown, hints())]},
+                    [{key, Unknown}, {value, Module},
+                     quorate_wording:suggestion(Unknown, hints())]},
             throw({invalid, quorate_wording:say(quorate_wording:syntax(Module), Text)})
     end;
 accepted(Module, Hint) ->

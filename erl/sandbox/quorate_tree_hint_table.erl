@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc What the watched starts of trees have shown on this node (quorate_tree_warnings), for the
+%% @doc The hints that trees have shown on this node (quorate_tree_warnings), for the
 %% note `tree_hints'. A hint is about code, so it outlives the sandbox that has shown it. It ends
 %% when its module is replaced or a setting accepts it. The worker doesn't have the code of an
 %% isolated tree, so that hint ends with its virtual machine.

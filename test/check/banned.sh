@@ -103,8 +103,9 @@ banned "it blocks on a full connection, whatever its timeout; use quorate_remote
 # To balance such a process, a scheduler walks the whole queue of normal processes, again and again.
 banned "killing many sandboxes would take quadratic time; use pauses" \
     'priority[,:] *:?low' "${erl_files[@]}" "${ex_files[@]}"
-# An explored test prints what it has covered, whatever the level of the log.
-mapfile -t quiet_erl < <(printf '%s\n' "${erl_files[@]}" | grep -v -e '^$' -e '/quorate_explore\.erl$')
+# An explored test prints what it has covered, and a suite its hints, whatever the level of the log.
+mapfile -t quiet_erl < <(printf '%s\n' "${erl_files[@]}" |
+    grep -v -e '^$' -e '/quorate_explore\.erl$' -e '/quorate_tree_after_suite\.erl$')
 mapfile -t quiet_ex < <(printf '%s\n' "${ex_files[@]}" | grep -v -e '^$' -e '/explore\.ex$')
 banned "use logger" "$(calls 'io:format|io:fwrite|erlang:display')" \
     "${quiet_erl[@]}"

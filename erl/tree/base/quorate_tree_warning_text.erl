@@ -155,7 +155,8 @@ change(local_registry, _) ->
      ", or use Phoenix.PubSub."];
 change(terminate_effect, _) ->
     ["Do that only if the reason is ", {value, normal}, " or ", {value, shutdown}, ", and add ",
-     terminate, " for all other reasons."];
+     terminate, " for all other reasons. If the server traps exits, leave out ", {value, shutdown},
+     " too, which then comes with each move and sleep."];
 change(pg_monitor, _) ->
     ["Call ", after_start, " in init. In ", on_started, ", monitor the groups that the state lists "
      "again, and store the new references and members."];
