@@ -242,7 +242,6 @@ exercise(Wrapper, Observer, {_, Options} = Tree, Exercise) ->
         catch exit:{Cause, _} = Exit:Stack -> ok = explain(Cause), erlang:raise(exit, Exit, Stack)
         end,
     ok = timer:sleep(?SETTLE_MS),
-    ok = quorate_tree_watcher:await(),
     Facts = quorate_tree_observer:facts(Observer),
     Value = settled(Wrapper),
     #{children := Children, hints := Hints} = Info = ask(Wrapper, info),
@@ -267,6 +266,7 @@ exercise(Wrapper, Observer, {_, Options} = Tree, Exercise) ->
                         ++ quorate_tree_contacts:of_exercise(Entries, Children, Facts, Options)
                         ++ quorate_tree_hints:of_children(Children)
                         ++ quorate_tree_hints:of_calls(entries(Value), Children, Facts)},
+    ok = quorate_tree_watcher:await(), % after the snapshot, which a slow task must not delay
     Watched = [Child || {Child, _} <- Unadapted, not skips_terminate(Child, Tree)],
     ok = quorate_tree_observer:follow(local_pids(Watched), [send], Observer),
     ok = quorate_tree_observer:watch_terminate([Of || #{module := Of} <- Watched], Observer),
