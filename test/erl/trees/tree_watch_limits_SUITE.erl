@@ -37,7 +37,8 @@ a_watch_ends(Config) -> on_node(Config, fun() ->
     run(fun() -> lobby ! self() end),
     ?assertEqual([], reasons()),
     _ = quorate:call(tree, {stop, broken}),
-    ?awaitMatch([#{reason := terminate_effect}], quorate_tree_hint_table:all())
+    ?awaitMatch({ok, _}, quorate:call(tree, get)),
+    ?assertEqual([terminate_effect], reasons())
 end).
 
 a_large_message_ends_it(Config) -> on_node(Config, fun() ->
