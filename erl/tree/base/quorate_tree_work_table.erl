@@ -7,52 +7,59 @@
 %% The rows are `{{Owner, Pid}, Began, Function}' and `{Pid, Owner}'. A detached server is no work,
 %% so its rows have the keys `{{detached, Owner}, Pid}' and `{detached, Pid}'. Without a collector
 %% there is no table.
+%%
+%% Rows cost the collector more than a short task costs its tree, so in a stream of tasks it would
+%% fall ever further behind. Once it is behind, work that has already ended gets no rows. Only its
+%% owner is remembered for a moment, for the processes that it has started.
 -module(quorate_tree_work_table).
 
--export([new/0, event/1, remove/1, is_empty/0]).
+-export([new/0, event/3, age/1, remove/1, is_empty/0]).
 -export([of_owner/1, running/1, detached/1, has_started/1, owner/1, is_running/1]).
 
--export_type([row/0]).
+-export_type([row/0, ended/0]).
 
 -include("../quorate_tree_otp.hrl").
 
 %% `Began' is monotonic, in nanoseconds.
 -type row() :: {pid(), Began :: integer(), run | task | {module(), atom()}}.
 
+-record(ended, {newer = #{} :: #{pid() => Owner :: pid()}, older = #{} :: #{pid() => pid()}}).
+
+-opaque ended() :: #ended{}.
+
+-define(BEHIND_NS, 1000000).
+-define(AGE_MS, 20).
+
 %% In the collector
 
--spec new() -> ok.
+-spec new() -> ended().
 new() ->
     ?MODULE = ets:new(?MODULE, [named_table, ordered_set]),
-    ok.
+    #ended{}.
 
-%% @doc The caller gets `{{?MODULE, Pid}, _, process, _, _}' when a listed process has exited.
--spec event(TraceMessage :: tuple()) -> ok.
-event({_, Parent, spawn, Pid, Call, Now}) ->
-    case {quorate_tree_runtime:spawned(Call), owner(Pid)} of
-        {task, none} ->
-            add(Pid, Parent, Now, task);
-        {detached, _} ->
-            add_detached(Pid, {detached, owner_for(Parent)});
-        {{Module, Name}, none} ->
-            case atom_to_binary(Module) of
-                <<"quorate_", _/binary>> -> ok;
-                _ -> add(Pid, Parent, Now, {Module, Name})
+%% @doc The caller gets `{{?MODULE, Pid}, _, process, _, _}' when a listed process has exited, and
+%% `{?MODULE, age}' when it has to call {@link age/1}. `ListsAll': even work that ended long ago.
+-spec event(TraceMessage :: tuple(), ListsAll :: boolean(), ended()) -> ended().
+event(Event, ListsAll, Ended) ->
+    case work(Event) of
+        {Pid, Starter, _, detached} ->
+            ok = add_detached(Pid, {detached, owner_for(Starter, Ended)}),
+            Ended;
+        {Pid, Starter, Began, Function} ->
+            Owner = owner_for(Starter, Ended),
+            case not ListsAll andalso has_ended(Pid, Began) of
+                true -> add_ended(Pid, Owner, Ended);
+                false -> ok = add({Pid, Began, Function}, Owner), Ended
             end;
-        _ ->
-            ok
-    end;
-%% A task belongs to its caller rather than to its supervisor, which may be outside of the tree.
-event({_, Caller, return_from, {?TASK_SUPERVISOR, _, _}, Result, Now}) ->
-    case Result of
-        {ok, Pid} when is_pid(Pid) -> add(Pid, Caller, Now, task);
-        #{pid := Pid} when is_pid(Pid) -> add(Pid, Caller, Now, task);
-        _ -> ok
-    end;
-event({_, Runner, call, {quorate_tree_trace, mark, 1}, {works_for, Wrapper}, Now}) ->
-    add(Runner, Wrapper, Now, run);
-event(_) ->
-    ok.
+        none ->
+            Ended
+    end.
+
+%% @doc Forgets the older owners. That message has queued behind the last events of their work.
+-spec age(ended()) -> ended().
+age(#ended{newer = Newer}) ->
+    _ = map_size(Newer) > 0 andalso erlang:send_after(?AGE_MS, self(), {?MODULE, age}),
+    #ended{older = Newer}.
 
 -spec remove(pid()) -> ok.
 remove(Pid) ->
@@ -65,7 +72,7 @@ is_empty() -> ets:info(?MODULE, size) =:= 0.
 
 %% Anywhere
 
-%% @doc Includes the processes that have just exited.
+%% @doc Includes the listed processes that have just exited.
 -spec of_owner(pid()) -> [row()].
 of_owner(Owner) ->
     try ets:select(?MODULE, [{{{Owner, '$1'}, '$2', '$3'}, [], [{{'$1', '$2', '$3'}}]}])
@@ -116,19 +123,57 @@ has_rows(Owner) ->
         error:badarg -> false
     end.
 
-owner_for(Starter) ->
-    case owner(Starter) of
-        none -> Starter;
-        Above -> Above
+work({_, Parent, spawn, Pid, Call, Now}) ->
+    case {quorate_tree_runtime:spawned(Call), owner(Pid)} of
+        {task, none} ->
+            {Pid, Parent, Now, task};
+        {detached, _} ->
+            {Pid, Parent, Now, detached};
+        {{Module, Name}, none} ->
+            case atom_to_binary(Module) of
+                <<"quorate_", _/binary>> -> none;
+                _ -> {Pid, Parent, Now, {Module, Name}}
+            end;
+        _ ->
+            none
+    end;
+%% A task belongs to its caller rather than to its supervisor, which may be outside of the tree.
+work({_, Caller, return_from, {?TASK_SUPERVISOR, _, _}, Result, Now}) ->
+    case Result of
+        {ok, Pid} when is_pid(Pid) -> {Pid, Caller, Now, task};
+        #{pid := Pid} when is_pid(Pid) -> {Pid, Caller, Now, task};
+        _ -> none
+    end;
+work({_, Runner, call, {quorate_tree_trace, mark, 1}, {works_for, Wrapper}, Now}) ->
+    {Runner, Wrapper, Now, run};
+work(_) ->
+    none.
+
+has_ended(Pid, Began) ->
+    erlang:monotonic_time(nanosecond) - Began > ?BEHIND_NS andalso node(Pid) =:= node()
+        andalso not is_process_alive(Pid).
+
+owner_for(Starter, #ended{newer = Newer, older = Older}) ->
+    case {Newer, Older} of
+        {#{Starter := Owner}, _} -> Owner;
+        {_, #{Starter := Owner}} -> Owner;
+        _ ->
+            case owner(Starter) of
+                none -> Starter;
+                Above -> Above
+            end
     end.
+
+add_ended(Pid, Owner, #ended{newer = Newer} = Ended) ->
+    _ = Ended =:= #ended{} andalso erlang:send_after(?AGE_MS, self(), {?MODULE, age}),
+    Ended#ended{newer = Newer#{Pid => Owner}}.
 
 add_detached(Pid, Owner) ->
     _ = quorate_remote:monitor(Pid, {?MODULE, Pid}),
     true = ets:insert(?MODULE, [{{Owner, Pid}}, {{detached, Pid}, Owner}]),
     ok.
 
-add(Pid, Starter, Began, Function) ->
-    Owner = owner_for(Starter),
+add({Pid, Began, Function}, Owner) ->
     _ = case owner(Pid) of
             none -> quorate_remote:monitor(Pid, {?MODULE, Pid});
             Earlier -> ets:delete(?MODULE, {Earlier, Pid})

@@ -24,6 +24,7 @@
 -record(state, {trace :: quorate_tree_trace:trace(),
                 patterns :: [quorate_tree_trace:pattern()],
                 verified :: integer(),
+                ended :: quorate_tree_work_table:ended(),
                 gaps = 0 :: non_neg_integer(),
                 events = #{} :: #{pid() => #events{}},
                 wrappers = #{} :: #{pid() => IsTraced :: boolean()},
@@ -158,10 +159,10 @@ init([]) ->
     {Trace, Patterns} = {quorate_tree_trace:new(), quorate_tree_trace:patterns()},
     _ = quorate_tree_trace:put_patterns(Patterns, Trace),
     ok = persistent_term:put(?MODULE, Trace),
-    ok = quorate_tree_work_table:new(),
     _ = erlang:send_after(?SWEEP_MS, self(), sweep),
     _ = erlang:send_after(?REPAIR_MS, self(), repair),
     {ok, #state{trace = Trace, patterns = Patterns, verified = quorate_deadline:now_ms(),
+                ended = quorate_tree_work_table:new(),
                 watches = quorate_tree_watches:new(Trace)}}.
 
 -spec handle_call(term(), gen_server:from(), #state{}) -> {reply, term(), #state{}}.
@@ -211,11 +212,13 @@ handle_info({trace_ts, _, Kind, _, _}, #state{observers = Observers} = State)
     {noreply, State};
 handle_info(Event, #state{observers = Observers} = State) when element(1, Event) =:= trace_ts ->
     _ = [Observer ! Event || Observer <- maps:keys(Observers)],
-    ok = quorate_tree_work_table:event(Event),
+    Ended = quorate_tree_work_table:event(Event, map_size(Observers) > 0, State#state.ended),
     Watches = quorate_tree_watches:event(Event, Observers, State#state.watches),
     #state{events = Events, muting = Muting} = Next = event(Event, State),
     {noreply, Next#state{muting = quorate_tree_muting:event(Event, Events, Muting),
-                         watches = Watches}};
+                         watches = Watches, ended = Ended}};
+handle_info({quorate_tree_work_table, age}, #state{ended = Ended} = State) ->
+    {noreply, State#state{ended = quorate_tree_work_table:age(Ended)}};
 %% Its last events may follow its exit, and `check/3' also reports the work that ends at once.
 handle_info({{quorate_tree_work_table, Pid}, _, _, _, _}, #state{observers = Observers} = State) ->
     Ms = case map_size(Observers) of 0 -> ?USUAL_MS; _ -> ?ANSWER_MS end,

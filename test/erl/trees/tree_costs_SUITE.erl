@@ -18,7 +18,28 @@ cases() ->
      a_room_may_start_a_child_in_another, idle_children_cost_little, idle_siblings_are_left_alone,
      a_cast_reaches_an_idle_child, a_part_equals_the_whole, a_child_finishes_among_many,
      shared_terms_are_refused_unencoded, members_cost_little, indexes_outlast_a_trace_session,
-     a_burst_of_waiting_casts, ended_tasks_leave_nothing_behind].
+     a_burst_of_waiting_casts, ended_tasks_leave_nothing_behind,
+     a_late_collector_lists_only_running_work].
+
+%% The process in the middle has ended before the collector learns of it.
+a_late_collector_lists_only_running_work(Config) -> on_node(Config, fun() ->
+    create([named(busy, 0)]),
+    Test = self(),
+    Start = fun(State) ->
+        {Middle, Ref} = spawn_monitor(fun() -> exit(spawn(timer, sleep, [infinity])) end),
+        receive {'DOWN', Ref, _, _, Last} -> Test ! {started, Middle, Last}, State end
+    end,
+    ok = sys:suspend(quorate_tree_collector),
+    try ok = gen_server:call(busy, Start), timer:sleep(2)
+    after ok = sys:resume(quorate_tree_collector)
+    end,
+    ok = quorate_tree_collector:await_events(),
+    receive {started, Middle, Last} ->
+        Owners = lists:map(fun quorate_tree_work_table:owner/1, [Middle, Last]),
+        ct_trees:kill(Last),
+        ?assertEqual([none, whereis(busy)], Owners)
+    end
+end).
 
 %% The collector serves all trees, and would slow down with each task that it remembers.
 ended_tasks_leave_nothing_behind(Config) -> on_node(Config, fun() ->
@@ -29,7 +50,7 @@ ended_tasks_leave_nothing_behind(Config) -> on_node(Config, fun() ->
     end,
     {ok, ok} = saved(busy, fun(State) -> [Task(self()) || _ <- lists:seq(1, 2000)], State end),
     ok = quorate_tree_collector:await_events(),
-    ?assert(erts_debug:flat_size(sys:get_state(quorate_tree_collector)) < 10000)
+    ?assert(erts_debug:flat_size(sys:get_state(quorate_tree_collector)) < 30000)
 end).
 
 %% The casts wait behind a saved call, which waits for the snapshot of the call before it.
