@@ -174,12 +174,18 @@ static void read_state(struct node *node, struct request *request)
     }
 }
 
+static bool is_of_sandbox(struct bytes value)
+{
+    return chain_is(value) || term_is(term_at(value, 0), "quorate_server") ||
+           term_is(term_at(value, 0), "$quorate_tree");
+}
+
 void taking_stored(struct node *node, struct request *request,
                    const struct state_completion *done)
 {
     if (done->rv != 0) {
         sealing_fail(node, request, done->rv);
-    } else if (chain_is(done->value)) {
+    } else if (done->value.size > 0 && is_of_sandbox(done->value)) {
         request_fail(node, request, ERR_EXISTS);
     } else {
         request->has_read_adopted = true;

@@ -18,6 +18,7 @@ suite() ->
 
 all() ->
     [an_older_file_of_entries_deletes_nothing, an_accepted_loss_deletes_nothing,
+     a_lock_takes_no_state_of_a_server,
      a_recovery_deletes_nothing, deletions_reach_a_member_that_was_away].
 
 init_per_testcase(Case, Config) ->
@@ -105,6 +106,22 @@ an_accepted_loss_deletes_nothing(Config) ->
     %% An adoption is no violation. The proof is incomplete, since the worker has no journal.
     {2, Proof, _} = run(T, ["verify" | dirs([A])]),
     ?assertMatch({_, _}, binary:match(Proof, <<"verdict: incomplete">>)).
+
+%% Without timers and history its state is a plain term, like that of a lock.
+a_lock_takes_no_state_of_a_server(Config) ->
+    {T, [A]} = cluster(Config, 1, []),
+    Server = on(T, fun() ->
+        ct_server:configure(#{options => #{sleep_after => 200}}),
+        {ok, _} = ct_server:call(<<"s">>, {add, first}),
+        quorate_server:id({ct_server, <<"s">>})
+    end),
+    Items = on(T, fun() -> ct_server:saved(<<"s">>) end),
+    lose_entries(T, [A]),
+    accept_loss(T, A),
+    {0, _, _} = cli(T, A, ["recover", "evicted", "--adopt"]),
+    ?assertEqual({error, already_exists}, ask(T, A, {quorum_manager, acquire_lock}, [Server])),
+    ?assertEqual({ok, Items},
+                 on(T, fun() -> ct_server:run(<<"s">>, fun(_, Now) -> {reply, Now, Now} end) end)).
 
 %% The survivor has all states, but lacks entries that its log can't supply either.
 a_recovery_deletes_nothing(Config) ->
