@@ -87,6 +87,7 @@ seen(state_from_database, _) ->
 
 effect(#{effect := {dispatch, Registry}}) -> ["broadcasts through ", {value, Registry}];
 effect(#{effect := {cast, To}}) -> ["casts to ", receiver(To)];
+effect(#{effect := {ask, 'Elixir.DBConnection.ConnectionPool'}}) -> "uses the database";
 effect(#{effect := {ask, To}}) -> ["calls ", receiver(To)];
 effect(#{effect := {send, To}}) -> ["sends a message to ", receiver(To)];
 effect(#{effect := {call, {Module, Function, _}}}) when Module =/= file ->
@@ -99,7 +100,7 @@ receiver(undefined) -> "a process outside its tree";
 receiver(To) -> {value, To}.
 
 during(#{during := continue}) -> "in the handle_continue of init";
-during(#{during := event}) -> "in the first event or state enter call after init, or through it";
+during(#{during := event}) -> "on the next_event that init returns, or in a state enter call";
 during(#{during := message} = Evidence) ->
     ["on the message", tag(Evidence), " that init sends it"];
 during(#{during := task}) -> "in a task that init starts, or on its result";
@@ -135,8 +136,9 @@ change(start_effect, #{guard := ignored} = Evidence) ->
     ["It asks ", restoring, ", but this effect has still happened in a restore: ", wrap(Evidence),
      " too."];
 change(start_effect, Evidence) ->
-    ["To do it only at the first start, ", wrap(Evidence), ". If it has to happen at each start, "
-     "call ", after_start, " in init, and do it in ", on_started, "."];
+    ["To do it only at the first start, ", wrap(Evidence), ". If terminate undoes it, it must "
+     "not do so after a crash. If it has to happen at each start, call ", after_start, " in init, "
+     "and do it in ", on_started, "."];
 change(pid_handed_out, _) ->
     ["Hand out the server's name instead, such as ", via, ", and let the receiver call that. It "
      "can monitor the result of looking that name up, which lasts through moves. Or "
@@ -154,9 +156,9 @@ change(local_registry, _) ->
     ["Subscribe with ", {mfa, pg, join, 2}, " and send to ", {mfa, pg, get_members, 1},
      ", or use Phoenix.PubSub."];
 change(terminate_effect, _) ->
-    ["Do that only if the reason is ", {value, normal}, " or ", {value, shutdown}, ", and add ",
-     terminate, " for all other reasons. If the server traps exits, leave out ", {value, shutdown},
-     " too, which then comes with each move and sleep."];
+    ["Do that only if the reason is ", {value, normal}, ", ", {value, shutdown}, " or ",
+     shutdown_with_detail, ", and add ", terminate, " for all other reasons. If the server traps "
+     "exits, leave out ", {value, shutdown}, " too, which then comes with each move and sleep."];
 change(pg_monitor, _) ->
     ["Call ", after_start, " in init. In ", on_started, ", monitor the groups that the state lists "
      "again, and store the new references and members."];
@@ -258,6 +260,8 @@ code(elixir, via) -> "{:via, Quorate.Tree.Registry, {MyRegistry, key}}";
 code(erlang, via) -> "{via, quorate_tree, Id}";
 code(elixir, terminate) -> "def terminate(_reason, _state), do: :ok";
 code(erlang, terminate) -> "terminate(_Reason, _State) -> ok";
+code(elixir, shutdown_with_detail) -> "{:shutdown, _}";
+code(erlang, shutdown_with_detail) -> "{shutdown, _}";
 code(elixir, system_time) -> "System.system_time";
 code(erlang, system_time) -> "erlang:system_time";
 code(elixir, monotonic_time) -> "System.monotonic_time";
