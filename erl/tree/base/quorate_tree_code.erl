@@ -5,7 +5,7 @@
 %% so the shapes of the old and the new first state are compared.
 -module(quorate_tree_code).
 
--export([shape/2, records/2, describe/1, checksum/1, is_same/2, convert/4]).
+-export([shape/2, records/2, describe/1, checksum/1, imports/1, is_same/2, convert/4]).
 -export([is_alike/3, compare_vsn/2, convert_value/4, check_functions/2, loaded_vsn/1, is_newer/2]).
 
 -export_type([shape/0, records/0, description/0]).
@@ -52,6 +52,19 @@ loaded_vsn(Module) ->
 checksum(Module) ->
     try binary:decode_unsigned(binary_part(Module:module_info(md5), 0, 7))
     catch error:undef -> 0
+    end.
+
+%% @doc Returns the functions that a module calls in others, or none if its file isn't found.
+-spec imports(module()) -> [mfa()].
+imports(Module) ->
+    case code:get_object_code(Module) of
+        {_, Beam, _} ->
+            case beam_lib:chunks(Beam, [imports]) of
+                {ok, {_, [{imports, Imports}]}} -> Imports;
+                {error, beam_lib, _} -> []
+            end;
+        error ->
+            []
     end.
 
 %% @doc Returns whether the present code of a module has written an entry.

@@ -97,13 +97,7 @@ asks_alive(Done, #{module := Module} = Entry, Own) ->
         orelse Saved =/= [] andalso may_ask_alive(Module).
 
 may_ask_alive(Module) ->
-    case code:get_object_code(Module) of
-        {_, Beam, _} ->
-            {ok, {_, [{imports, Imports}]}} = beam_lib:chunks(Beam, [imports]),
-            lists:member({erlang, is_process_alive, 1}, Imports);
-        error ->
-            false
-    end.
+    lists:member({erlang, is_process_alive, 1}, quorate_tree_code:imports(Module)).
 
 by_path(Facts) -> maps:from_list([{Path, Own} || #{restored := Path} = Own <- maps:values(Facts)]).
 

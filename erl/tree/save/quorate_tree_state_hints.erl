@@ -83,10 +83,25 @@ report({Module, Reason, Evidence}, _, Host) ->
 
 %% Internals
 
-%% A copy of the state in a table of the node looks like a database.
+%% A copy of the state in a table of the node looks like a database. Only in development does the
+%% trace show such a write.
 has_outside_table(Module) ->
+    IsTraced = is_pid(whereis(quorate_local)) orelse quorate_mode:runs_mix(),
     quorate_tree_warnings:is_open(Module, outside_table)
-        orelse quorate_tree_config:accepts(Module, outside_table).
+        orelse quorate_tree_config:accepts(Module, outside_table)
+        orelse not IsTraced andalso calls_ets(Module).
+
+%% The answer is kept, because each restore of such a server asks again.
+calls_ets(Module) ->
+    Key = {?MODULE, Module, quorate_tree_code:checksum(Module)},
+    case persistent_term:get(Key, unknown) of
+        unknown ->
+            CallsEts = lists:keymember(ets, 1, quorate_tree_code:imports(Module)),
+            ok = persistent_term:put(Key, CallsEts),
+            CallsEts;
+        CallsEts ->
+            CallsEts
+    end.
 
 %% With mail it may be about to stop on that `DOWN'. At a first start, a server that has asked is
 %% trusted to skip the monitor next time.

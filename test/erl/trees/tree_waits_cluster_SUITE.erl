@@ -32,7 +32,7 @@ groups() ->
      {holds, [], [restores_hold_overdue_timers]},
      {takeovers, [], [a_takeover]},
      {durable, [], [work_on_the_old_node, work_on_another_node, a_durable_tree, durable_backups,
-                    hints_reach_health]},
+                    hints_reach_health, a_table_is_no_database]},
      {durable_takeovers, [], [a_durable_takeover]},
      {finished_takeovers, [], [a_takeover_of_a_finished_tree]}].
 
@@ -83,6 +83,30 @@ hints_reach_health(Config) -> on_workers(Config, fun(_) ->
     _ = erpc:multicall([node() | nodes()], application, set_env, [quorate, tree_accepts, Accepted]),
     ?awaitMatch([], Notes())
 end).
+
+%% A cluster doesn't trace ETS. Both servers find their last state again, but ct_plant has no call
+%% of ETS in its code.
+a_table_is_no_database(Config) -> on_workers(Config, fun([_, Second]) ->
+    copies = ets:new(copies, [named_table, public]),
+    ok = quorate:cordon(Second),
+    Reasons = fun(Spec) ->
+        true = ets:insert(copies, {state, 0}),
+        create(Spec, #{tree => ?DURABLE}),
+        ok = call([], fun(_) -> true = ets:insert(copies, {state, 1}), 1 end),
+        ct_trees:cycle(),
+        [Reason || #{reason := Reason} <- ct_trees:info(advice)]
+    end,
+    Found = [Reasons({gen_server, start_link, [?MODULE, copy, []]}),
+             Reasons(ct_plant:server(root, fun ?MODULE:copy/0))],
+    ok = quorate:uncordon(Second),
+    ?assertEqual([false, true], [lists:member(state_from_database, Each) || Each <- Found])
+end).
+
+copy() -> ets:lookup_element(copies, state, 2).
+
+init(copy) -> {ok, copy()}.
+
+handle_call(Fun, _, State) -> {reply, ok, Fun(State)}.
 
 an_evicted_tree_wakes(Config) -> on_workers(Config, fun(_) ->
     [begin
