@@ -93,7 +93,11 @@ exercised(Tree, Exercise) ->
             logger:warning("quorate: check/3 has no state to save and restore, because the root "
                            "has exited during the exercise; end the exercise before the step that "
                            "stops the root"),
-            throw(Ended)
+            throw(Ended);
+        throw:{?MODULE, {start_failed, {already_started, _}}} = Failed ->
+            logger:warning("quorate: check/3 starts a copy of the tree, whose name is in use on "
+                           "this node; give the copy another id, or stop the running tree first"),
+            throw(Failed)
     end.
 
 %% Returns the states after `init', and hints. Only the very first start may show an outside child.

@@ -18,7 +18,7 @@
 cases() ->
     [names_below_a_fresh_server, a_fresh_root_has_names, a_restarted_child_gets_its_state_first,
      an_adapter_stores_no_metadata, an_unknown_registry_is_reported, a_check_logs_other_trees,
-     a_check_can_spare_other_trees].
+     a_check_can_spare_other_trees, a_check_explains_a_name_in_use].
 
 %% The trace includes `Registry' only if that is loaded before the first tree.
 init_per_testcase(_, Config) ->
@@ -130,6 +130,18 @@ a_check_can_spare_other_trees(Config) -> on_node(Config, fun() ->
     ?assertEqual(0, gen_server:call({via, quorate_tree, tree}, get, ?MS)),
     ?assertEqual({error, {badarg, other_trees}},
                  quorate_tree:check(server(root, 0), #{other_trees => no}, fun(_) -> ok end))
+end).
+
+a_check_explains_a_name_in_use(Config) -> on_node(Config, fun() ->
+    Singleton = ct_plant:named({via, quorate_tree, tree}, 0),
+    create(Singleton, #{}),
+    ct_trees:follow_log(),
+    Check = fun() -> quorate_tree:check(Singleton, [{durable, true}], fun(_) -> ok end) end,
+    ?assertMatch({error, {start_failed, {already_started, _}}}, Check()),
+    ?assertMatch([_], logged("stop the running tree first")),
+    ok = quorate:stop_sandbox(tree),
+    ?awaitMatch({error, not_found}, quorate:sandbox(tree)),
+    ?assertMatch({ok, _}, Check())
 end).
 
 sends() ->
