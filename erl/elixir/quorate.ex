@@ -181,7 +181,7 @@ defmodule Quorate do
 
   ## Options
 
-    * `:tree` - runs an unchanged supervisor or server, without a context, and restores its
+    * `:tree` - runs an ordinary supervisor or server, without a context, and restores its
       processes; see `Quorate.Tree`.
     * `:checkpoint` - `[interval: ms, callback: {module, function}]`, both optional. Saves the
       state every `:interval` (30,000) ms if it has changed. Or `:manual`: the sandbox saves every
