@@ -10,7 +10,8 @@
 main() ->
     All = ["single", "killed", "snapshot", "trio", "grown", "embedded", "tables", "restarted",
            "restarted3", "carryover", "adoption", "trees", "records", "rooms", "rooms_postgres",
-           "durable", "children", "tree_parts", "tree_origins", "locks", "locks_backup"
+           "durable", "children", "tree_parts", "tree_origins", "locks", "locks_backup",
+           "pollers"
            | compat_write_servers:names() ++ compat_write_jobs:names()],
     Only = string:lexemes(os:getenv("COMPAT_ONLY", string:join(All, " ")), " "),
     compat:run("make-fixtures", fun() ->
@@ -263,6 +264,9 @@ fixture("locks") ->
 
 fixture("locks_backup") ->
     compat_locks:in_backup();
+
+fixture("pollers") ->
+    compat_write_pollers:pollers();
 
 fixture("rooms") ->
     compat_write_rooms:on_members();

@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% Makes the fixtures with what 0.11.0 adds to trees.
 -module(compat_write_durable).
--export([durable/0, children/0, tree_parts/0, tree_origins/0]).
+-export([durable/0, children/0, tree_parts/0, tree_origins/0, await_saved/3]).
 -import(compat, [on/2, work/1]).
 -import(compat_facts, [record/2]).
 -import(compat_write_rooms, [start/2, room/4, create/5, load/3, call/3, stored/3]).
