@@ -9,4 +9,4 @@ begin "$@"
 drive compat_api compat_shape compat_exports compat_moves compat_features compat_functions \
     compat_cart compat_server compat_shop compat_telemetry telemetry compat_outbox compat_work \
     compat_counter compat_jobs compat_workflow compat_order compat_tree compat_trees compat_room \
-    compat_durable
+    compat_durable compat_lock_calls

@@ -40,6 +40,9 @@ main() ->
                     {"Elixir", fun() -> Answers(elixir(Worker)) end},
                     {"telemetry", fun() -> Answers(on(Worker, fun compat_telemetry:answers/0)) end},
                     {"trees", fun() -> Answers(on(Worker, fun compat_trees:answers/0)) end},
+                    {"locks", fun() ->
+                         Answers(on(Worker, fun compat_lock_calls:answers/0))
+                     end},
                     {"two workers", fun() -> Answers(two_workers(Write)) end},
                     {"members", fun() -> membership('api1@127.0.0.1') end},
                     {"nodes without a port mapper", fun() -> tables('api1@127.0.0.1') end},
@@ -170,6 +173,9 @@ scenario(Form, Member, Worker) ->
     Tell("", quorum_manager, execute_with_quorum, [{erlang, node, []}]),
     Tell("", quorum_manager, execute_with_quorum,
          [{erlang, abs, [-1]}, #{required => 1, timeout => 4000, node => Here}]),
+    Tell(" with nil", quorum_manager, execute_with_quorum, [fun erlang:node/0, nil]),
+    Tell(" with a number", quorum_manager, execute_with_quorum, [fun erlang:node/0, 1]),
+    Tell("", tracing, trace_operation, [Id, create]),
     Tell(" that fails", quorum_manager, execute_with_quorum, [{erlang, throw, [no]}]),
     Tell(" nobody", quorum_manager, remove_member, ['nobody@127.0.0.1']),
     Tell(" nobody", quorum_manager, remove_member, ['nobody@127.0.0.1', #{timeout => 4000}]),
@@ -202,7 +208,7 @@ scenario(Form, Member, Worker) ->
     Tell(" no room", node_selector, select_optimal_node, [#{cpu => 99999999}]),
     Tell("", node_selector, select, [#{cpu => 1}, #{}]),
     Tell(" no room", node_selector, select, [#{cpu => 99999999}, #{}]),
-    ok.
+    compat_lock_calls:of_member(Tell).
 
 %% The other ways in, and what is said to calls of what there is not.
 other_forms(Member) ->
@@ -272,6 +278,7 @@ local() ->
         Q(unregister, [two, Holder]), Q2("nobody", unregister, [two, Holder]),
         Q(unregister_name, [one]), Q(execute_with_quorum, [fun() -> 1 end]),
         Q(execute_with_quorum, [{erlang, node, []}, #{required => 1}]), Q(token, []),
+        Q2("with a number", execute_with_quorum, [{erlang, node, []}, 1]),
         Q(token, [#{required => 1}]), Q(has_quorum, []), Q(detect_partition, []),
         Q(partition_report, []), Q(expected_nodes, []), Q(set_expected_nodes, [[]]),
         Subscribe, Q(unsubscribe, [Reference]), Q(conflicts, []), Q(copies, [local]),
@@ -456,7 +463,9 @@ settings() ->
                        {capacity, #{cpu => 1, memory => 2, sandboxes => 3}}]}]],
     Rules = #{cache => fresh, index => {from_init, [root]}},
     Local = compat:worker("s5", [{member, local}, {data_dir, temporary}, {tree_rules, Rules},
-                                 {tree_carry, state}, {local_keys, true}], []),
+                                 {tree_carry, state}, {local_keys, true}, {tree_call_grace, 60000},
+                                 {tree_retry_timers, true},
+                                 {tree_accepts, #{compat_room => [outside_table]}}], []),
     answer("setting local_keys", on(Local, fun compat_trees:local_key/0)),
     answer("setting tree_rules", on(Local, fun compat_trees:configured_rules/0)),
     answer("status in local mode", on(Local, fun quorate:status/0)),

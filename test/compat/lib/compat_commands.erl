@@ -23,6 +23,7 @@ run() ->
     held_work(Worker),
     doubts(Worker),
     tree(Worker),
+    locks(),
     failed_sandboxes(Worker),
     jobs(Worker),
     config(),
@@ -87,6 +88,14 @@ tree(Worker) ->
     ok = on(Worker, fun compat_trees:open_room/0),
     api("tree?id=room"),
     ok = on(Worker, fun() -> quorate:stop_sandbox(<<"room">>) end).
+
+locks() ->
+    {ok, _} = compat:ask(?MEMBER, quorum_manager, acquire_lock,
+                         [<<"billing/1">>, #{ttl => 60000, holder => me}]),
+    both(["locks", "lock show billing/1"]),
+    api("locks?prefix=bill&limit=1"),
+    once(["locks --prefix bill -o json", "lock show nobody", "lock delete billing/1 --yes",
+          "lock release billing/1 999999", "lock release billing/1", "lock delete billing/1"]).
 
 failed_sandboxes(Worker) ->
     Id = <<"refusing">>,

@@ -7,7 +7,7 @@
 -define(MODULES, [quorate, quorate_supervisor, quorate_registry, quorate_epmd, quorate_conflict,
                   quorate_singleton, quorate_move_policy, quorate_checkpoint, quorate_server,
                   quorate_config_sync, quorate_deployment, quorate_security, quorate_tracing,
-                  quorate_explore, quorate_tree]).
+                  quorate_explore, quorate_tree, quorate_ensure]).
 -define(INTERNAL, ["Elixir.Quorate.Options", "Elixir.Quorate.ServerImports",
                    "Elixir.Quorate.Generated", "Elixir.Quorate.Case.Finisher",
                    "Elixir.Quorate.Manual", "Elixir.Quorate.Projection.Row",
@@ -21,6 +21,8 @@
                           <<"function Elixir.Quorate.Server:MACRO-__before_compile__/2">>]).
 -define(PRIVATE, [<<"function quorate_checkpoint:read_wrapper/2">>,
                   <<"function quorate_tree:describe/2">>,
+                  <<"function quorate_ensure:child_spec/2">>,
+                  <<"function quorate_ensure:start_link/2">>,
                   <<"function Elixir.Quorate.Tree.Registry:__prefix__/1">>,
                   <<"function Elixir.Quorate.Tree.Registry:__sandbox_id__/2">>]).
 

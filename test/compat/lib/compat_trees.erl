@@ -11,7 +11,7 @@
 answers() ->
     ok = compat:start_elixir(),
     answers(quorate, quorate_tree) ++ answers('Elixir.Quorate', 'Elixir.Quorate.Tree')
-        ++ room() ++ registry() ++ durable() ++ supervised().
+        ++ room() ++ registry() ++ durable() ++ advice() ++ ensured() ++ supervised().
 
 %% Starts a tree with a timer, a monitor, and a timer that is left out.
 -spec open_room() -> ok.
@@ -98,10 +98,36 @@ durable() ->
                         [{quorate_tree, info, [Id], " of a durable tree"},
                          {quorate, change_sandbox, [Id, #{tree => #{carry => state}}],
                           " that contradicts durable"},
+                         {quorate_tree, restoring, [], ""},
+                         {'Elixir.Quorate.Tree', 'restoring?', [], ""},
                          {quorate_tree, after_start, [started], ""},
                          {'Elixir.Quorate.Tree', after_start, [started], ""}]),
     ok = quorate:stop_sandbox(Id),
-    [{"quorate_tree:check/3 with work", compat_shape:loosen([hints, warnings], Checked)} | Answers].
+    [{"quorate_tree:check/3 with work", compat_shape:loosen([hints, warnings, advice], Checked)}
+     | Answers].
+
+advice() ->
+    Id = <<"clock">>,
+    Keep = fun(_) -> compat_room:call(Id, {put, since, erlang:monotonic_time()}) end,
+    {ok, Report} = quorate_tree:check({compat_room, start_link, [Id]},
+                                      #{durable => true, other_trees => false}, Keep),
+    [{"quorate_tree:check/3 with advice", maps:with([advice], Report)}].
+
+%% Only a supervisor reads these child specifications, so their effect is recorded.
+ensured() ->
+    Id = <<"ensured">>,
+    Child = {compat_room, start_link, [Id]},
+    [begin
+         #{start := {M, F, Arguments}} = Module:child_spec(What),
+         {ok, Pid} = apply(M, F, Arguments),
+         Ref = monitor(process, Pid),
+         receive {'DOWN', Ref, process, Pid, _} -> ok end,
+         Answer = compat_room:call(Id, {get, score}),
+         ok = quorate:stop_sandbox(Id),
+         {[atom_to_list(Module), ":child_spec/1 starts a tree"], Answer}
+     end || {Module, What} <-
+                [{quorate_ensure, #{id => Id, child => Child, options => #{tree => true}}},
+                 {'Elixir.Quorate.Ensure', [{id, Id}, {child, Child}, {tree, true}]}]].
 
 supervised() ->
     {Registry, Supervisor} = {'Elixir.Quorate.Tree.Registry', 'Elixir.Quorate.Supervisor'},
@@ -124,4 +150,4 @@ supervised() ->
 
 answer({Module, Function, Arguments, Label}) ->
     {io_lib:format("~s:~s/~b~s", [Module, Function, length(Arguments), Label]),
-     compat_shape:loosen([state, tables], apply(Module, Function, Arguments))}.
+     compat_shape:loosen([state, tables, advice], apply(Module, Function, Arguments))}.
