@@ -39,12 +39,29 @@ init(State) ->
           {reply, term(), {kind(), map()}}.
 handle_call({options, Kind}, _, {Kind, Options} = State) ->
     {reply, {ok, Options}, State};
-%% release_handler asks this if the child specification has the type `supervisor'.
-handle_call(which_children, _, State) ->
-    {reply, [], State};
-handle_call(_, _, State) ->
-    {reply, {error, unknown}, State}.
+handle_call({options, _}, _, State) ->
+    {reply, {error, unknown}, State};
+%% release_handler asks for the children if the child specification has the type `supervisor'. Any
+%% other caller would believe an empty list.
+handle_call(Request, {Caller, _}, {Kind, _} = State) ->
+    case Request =:= which_children andalso Caller =:= whereis(release_handler) of
+        true -> {reply, [], State};
+        false -> ok = warn_of_otp_call(Kind), {reply, {error, unknown}, State}
+    end.
 
 -spec handle_cast(term(), {kind(), map()}) -> {noreply, {kind(), map()}}.
 handle_cast(_, State) ->
     {noreply, State}.
+
+%% Internals
+
+warn_of_otp_call(Kind) ->
+    {_, Name} = process_info(self(), registered_name),
+    case Kind =:= supervisor andalso quorate_log:is_first({?MODULE, Name}) of
+        true ->
+            logger:warning("quorate: ~tp was called like an OTP supervisor, and has returned "
+                           "{error, unknown}; use the function of that name in Quorate.Supervisor "
+                           "or quorate_supervisor, such as which_children", [Name]);
+        false ->
+            ok
+    end.

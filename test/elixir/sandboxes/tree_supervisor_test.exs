@@ -138,6 +138,13 @@ defmodule Quorate.TreeSupervisorTest do
     assert_raise ArgumentError, ~r/local_keys: true/, fn -> Registry.register(Names, 7, nil) end
   end
 
+  test "OTP's functions don't take it for a supervisor without children" do
+    {:ok, _} = open(7)
+
+    assert capture_log(fn -> assert Supervisor.which_children(Rooms) == {:error, :unknown} end) =~
+             "use the function of that name in Quorate.Supervisor"
+  end
+
   test "with local_keys a test starts a process itself" do
     Application.put_env(:quorate, :local_keys, true)
     pid = start_supervised!({Room, 7})

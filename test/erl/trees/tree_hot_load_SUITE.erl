@@ -270,10 +270,12 @@ the_release_handler_walks_all_processes(Config) -> on_node(Config, fun() ->
                 quorate_registry:child_spec(#{name => names, keys => unique})],
     ok = application:load({application, shop, [{mod, {?MODULE, Children}}]}),
     ok = application:start(shop),
+    true = register(release_handler, self()),
     try
         Found = [Name || {_, Name, _, _} <- release_handler_1:get_supervised_procs()],
         ?assertEqual([], [a, standby, rooms, quorate_agent] -- Found)
     after
+        true = unregister(release_handler),
         ok = application:stop(shop),
         ok = application:unload(shop)
     end
