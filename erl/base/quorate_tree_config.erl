@@ -15,7 +15,8 @@
 %% The keys of maps and keyword lists, and the positions in tuples, that lead to a value.
 -type field() :: [term(), ...].
 -type hint() :: start_effect | founder | pid_handed_out | monotonic_time | outside_table
-              | local_registry | ignored_down | state_from_database | terminate_effect | pg_monitor.
+              | local_registry | ignored_down | state_from_database | terminate_effect | pg_monitor
+              | anonymous_function.
 -type accepted() :: #{module() => [hint()]}.
 
 -define(GRACE_MS, 5000).
@@ -101,7 +102,7 @@ call_grace() ->
 -spec hints() -> [hint(), ...].
 hints() ->
     [start_effect, founder, pid_handed_out, monotonic_time, outside_table, local_registry,
-     ignored_down, state_from_database, terminate_effect, pg_monitor].
+     ignored_down, state_from_database, terminate_effect, pg_monitor, anonymous_function].
 
 %% @doc Checks the setting `tree_accepts'.
 -spec check_accepts(term()) -> {ok, accepted()} | {error, string()}.

@@ -16,7 +16,7 @@
 %%   message  the tag of that message
 %%   has_pid  what it has sent contains a pid of the tree
 %%   guard    why `restoring/0' can't help; `ignored': it was true, and the effect came anyway
-%%   name     of the table, the registry or the scope
+%%   name     of the table, the registry or the scope, or the module of a function
 %%   field    the keys in the state that lead to the value
 -type evidence() :: #{effect => effect(),
                       during => init | continue | event | message | task | sibling | start,
@@ -76,6 +76,10 @@ seen(founder, _) ->
 seen(monotonic_time, Evidence) ->
     ["keeps a monotonic time", field(Evidence), ". Each node has its own monotonic clock, so that "
      "value is wrong after a move or a restart of the node."];
+seen(anonymous_function, Evidence) ->
+    ["keeps an anonymous function", [[" of", name(Evidence)] || is_map_key(name, Evidence)],
+     " in its state or a table. After you deploy any change of that function's module, the saved "
+     "state can't be restored, and the tree doesn't start."];
 seen(ignored_down, _) ->
     ["runs a linked task, and doesn't trap exits. If its node is lost, the task is gone, and the "
      "server continues with a DOWN whose reason is ", {value, interrupted}, ". Without Quorate it "
@@ -175,6 +179,8 @@ change(founder, Evidence) ->
 change(monotonic_time, _) ->
     ["Use ", system_time, " in place of ", monotonic_time, ", wherever that value is set or "
      "compared."];
+change(anonymous_function, _) ->
+    ["Keep data instead, or a public function with its module, as in ", named_function, "."];
 change(ignored_down, _) ->
     ["Call ", after_start, " in init. In ", on_started, ", start the task again if the state shows "
      "that it was running, and replace its reference."];
@@ -221,6 +227,8 @@ summary(founder) ->
     ["monitors a start argument that has left, at each start; guard that with ", restoring];
 summary(monotonic_time) ->
     "keeps a monotonic time, which is wrong on another node; use system time";
+summary(anonymous_function) ->
+    "keeps an anonymous function, so new code can't restore its state; use a named function";
 summary(ignored_down) ->
     ["may wait forever for an interrupted task; restart it with ", after_start];
 summary(state_from_database) ->
@@ -262,6 +270,8 @@ code(elixir, terminate) -> "def terminate(_reason, _state), do: :ok";
 code(erlang, terminate) -> "terminate(_Reason, _State) -> ok";
 code(elixir, shutdown_with_detail) -> "{:shutdown, _}";
 code(erlang, shutdown_with_detail) -> "{shutdown, _}";
+code(elixir, named_function) -> "&MyModule.function/1";
+code(erlang, named_function) -> "fun my_module:function/1";
 code(elixir, system_time) -> "System.system_time";
 code(erlang, system_time) -> "erlang:system_time";
 code(elixir, monotonic_time) -> "System.monotonic_time";

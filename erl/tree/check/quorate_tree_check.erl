@@ -345,8 +345,7 @@ functions(Value) ->
     [quorate_tree_report:problem(Path, Module, {anonymous_function, []})
      || {Path, #{module := Module} = Entry} <- entries(Value),
         Packed <- parts(Entry) ++ [Start || {request, _, Start} <- maps:values(Entry)],
-        {function, Code} <- maps:values(quorate_tree_handles:names_in(Packed)),
-        lists:keydelete(rand, 1, Code) =/= []].
+        quorate_tree_handles:function_modules(Packed) =/= []].
 
 differences(Before, After, Problems) ->
     {Old, New} = case lists:any(fun({_, Entry}) -> is_due(Entry) end, entries(Before)) of

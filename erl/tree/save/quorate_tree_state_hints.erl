@@ -1,8 +1,9 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc Finds the hints that the saves and restores of a durable tree show: `monotonic_time',
-%% `founder', `ignored_down' and `state_from_database'. Jobs and servers send them to the wrapper,
-%% which knows the start arguments and the host. Each process tells each reason once.
+%% `anonymous_function', `founder', `ignored_down' and `state_from_database'. Jobs and servers send
+%% them to the wrapper, which knows the start arguments and the host. Each process tells each reason
+%% once.
 -module(quorate_tree_state_hints).
 
 -export([saved/2, may_load/2, compare/3, report/3, is_monotonic/1]).
@@ -25,7 +26,7 @@
 -spec saved(quorate_tree:path(), #proc{}) -> #proc{}.
 saved(Path, #proc{kind = server, reading = #{format := 3} = Reading, saves = Saves} = Before) ->
     Proc = case Saves < ?FIRST_SAVES orelse Saves band (Saves - 1) =:= 0 of
-               true -> monotonic_time(Path, Before#proc{saves = Saves + 1});
+               true -> anonymous_function(monotonic_time(Path, Before#proc{saves = Saves + 1}));
                false -> Before#proc{saves = Saves + 1}
            end,
     case Reading of
@@ -142,6 +143,13 @@ ignored_down(#{ignores_down := true}, #proc{pid = Pid, module = Module, first = 
     end;
 ignored_down(_, Proc) ->
     Proc.
+
+anonymous_function(#proc{module = Module, saved = Entry} = Proc) ->
+    case [Of || not has_hinted(anonymous_function, Proc), Part <- quorate_tree_value:parts(Entry),
+                Of <- quorate_tree_handles:function_modules(Part)] of
+        [Of | _] -> tell(anonymous_function, {Module, anonymous_function, #{name => Of}}, Proc);
+        [] -> Proc
+    end.
 
 has_hinted(What, #proc{first = First}) -> lists:member(What, maps:get(hinted, First, [])).
 

@@ -5,7 +5,7 @@
 -module(quorate_tree_handles).
 
 -export([names/1, counterparts/1, pack/3, names_in/1, resolve/2, unpack/2, is_ready/2]).
--export([translate/2]).
+-export([translate/2, function_modules/1]).
 -export([processes_in/1, add_absent/1, named/2, rewrite/2, new_dead_pid/0, format/1]).
 
 -export_type([name/0, names/0, counterparts/0, context/0]).
@@ -59,6 +59,13 @@ names_in(_) -> #{}.
 %% @doc Returns the handles of a stored term that have this name.
 -spec named(own | outside, quorate_tree_value:packed()) -> [Handle :: term()].
 named(Name, Packed) -> [Handle || {Handle, Each} <- maps:to_list(names_in(Packed)), Each =:= Name].
+
+%% @doc Returns the modules of the anonymous functions in a stored term, which new code would
+%% outdate. Those that `init' has made don't count, nor does the state of a random generator.
+-spec function_modules(quorate_tree_value:packed()) -> [module()].
+function_modules(Packed) ->
+    [Module || {function, Code} <- maps:values(names_in(Packed)), {Module, _} <- Code,
+               Module =/= rand].
 
 %% @doc Returns the format that a term needs. 0.9.0 would not restore its timers and monitors.
 -spec format(quorate_tree_value:packed()) -> 1 | 2.

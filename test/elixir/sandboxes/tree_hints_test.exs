@@ -74,6 +74,7 @@ defmodule Quorate.TreeHintsTest do
             {:founder, founder, nil},
             {:pid_handed_out, 7, :join},
             {:monotonic_time, nil, :left},
+            {:anonymous_function, nil, :begin},
             {:outside_table, nil, {:score, :ann}},
             {:local_registry, 7, {:say, "hello"}},
             {:pg_monitor, :players, nil},

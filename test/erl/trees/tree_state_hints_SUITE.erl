@@ -19,6 +19,7 @@
 cases() ->
     [a_founder_leaves, a_founder_is_guarded, a_founder_of_a_child, other_monitors,
      a_monotonic_time, a_late_monotonic_time, other_numbers,
+     an_anonymous_function, other_functions,
      a_linked_task, a_task_is_restarted, other_tasks,
      a_state_from_a_database, a_state_is_loaded_again, other_first_states,
      beside_a_debugger, check_gives_the_same, a_plain_tree_hears_nothing,
@@ -107,6 +108,25 @@ other_numbers(Config) -> fresh(Config, fun() ->
     ?assertEqual([], reasons()),
     ok = application:set_env(quorate, tree_rules, #{ct_plant => {from_init, [since]}}),
     create(server(root, #{since => erlang:monotonic_time()})),
+    ?assertEqual([], reasons())
+end).
+
+%% anonymous_function
+
+an_anonymous_function(Config) -> fresh(Config, fun() ->
+    create(server(root, #{})),
+    ?assertEqual([], reasons()),
+    put_state(#{on_timeout => fun(Turn) -> Turn + 1 end}),
+    ?assertEqual([anonymous_function], reasons()),
+    assert_says("an anonymous function of tree_state_hints_SUITE ")
+end).
+
+other_functions(Config) -> fresh(Config, fun() ->
+    create(server(root, #{})),
+    put_state(#{on_timeout => fun lists:reverse/1, dice => rand:seed_s(exsss)}),
+    ?assertEqual([], reasons()),
+    create({?MODULE, start_account, [with_a_function]}),
+    ?assertMatch(#{fee := Fee} when is_function(Fee), state([])),
     ?assertEqual([], reasons())
 end).
 
@@ -307,6 +327,8 @@ init({poller, Kind}) ->
     _ = process_flag(trap_exit, Kind =:= traps_exits),
     _ = Kind =:= after_start andalso quorate_tree:after_start(started),
     {ok, #{task => none, results => 0}};
+init({account, with_a_function}) ->
+    {ok, #{fee => fun(Sum) -> Sum div 100 end}};
 init({account, Kind}) ->
     _ = Kind =:= after_start andalso quorate_tree:after_start(started),
     {ok, load()}.
