@@ -23,7 +23,8 @@
 suite() -> [{timetrap, {seconds, 180}}].
 
 all() -> [{group, workers}, {group, restores}, {group, holds}, {group, takeovers},
-          {group, durable}, {group, durable_takeovers}, {group, finished_takeovers}].
+          {group, durable}, {group, hints}, {group, durable_takeovers},
+          {group, finished_takeovers}].
 
 groups() ->
     [{workers, [], [moves_and_drains, an_evicted_tree_wakes, an_isolated_tree,
@@ -31,8 +32,8 @@ groups() ->
      {restores, [], [a_restored_sleeper_counts_its_time_once, backups]},
      {holds, [], [restores_hold_overdue_timers]},
      {takeovers, [], [a_takeover]},
-     {durable, [], [work_on_the_old_node, work_on_another_node, a_durable_tree, durable_backups,
-                    hints_reach_health, a_table_is_no_database]},
+     {durable, [], [work_on_the_old_node, work_on_another_node, a_durable_tree, durable_backups]},
+     {hints, [], [hints_reach_health, a_table_is_no_database]},
      {durable_takeovers, [], [a_durable_takeover]},
      {finished_takeovers, [], [a_takeover_of_a_finished_tree]}].
 
