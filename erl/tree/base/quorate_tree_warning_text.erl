@@ -77,7 +77,11 @@ seen(monotonic_time, Evidence) ->
     ["keeps a monotonic time", field(Evidence), ". Each node has its own monotonic clock, so that "
      "value is wrong after a move or a restart of the node."];
 seen(anonymous_function, Evidence) ->
-    ["keeps an anonymous function", [[" of", name(Evidence)] || is_map_key(name, Evidence)],
+    Of = case Evidence of
+             #{name := _} -> [" of", name(Evidence)];
+             #{} -> []
+         end,
+    ["keeps an anonymous function", Of,
      " in its state or a table. After you deploy any change of that function's module, the saved "
      "state can't be restored, and the tree doesn't start."];
 seen(ignored_down, _) ->
