@@ -81,11 +81,12 @@ update(Tree, Until) ->
         [] ->
             Tree;
         Procs ->
+            WasSuspended = has_suspended(Tree),
             Answers = quorate_tree_process:ask(lists:map(fun comparison/1, Procs), Until),
             {Outcomes, Renewed} =
                 lists:unzip([renew(Proc, Answer, Until)
                              || {Proc, Answer} <- lists:zip(Procs, Answers)]),
-            ok = restart(lists:keyfind(new_code, 1, Outcomes), Tree),
+            ok = restart(lists:keyfind(new_code, 1, Outcomes), WasSuspended, Tree),
             ByPid = maps:from_list([{Pid, Proc} || #proc{pid = Pid} = Proc <- Renewed]),
             IsComplete = Tree#tree.is_complete andalso lists:usort(Outcomes) =:= [ok],
             quorate_tree_walk:map(fun(#proc{pid = Pid} = Proc) -> maps:get(Pid, ByPid, Proc) end,
@@ -123,14 +124,17 @@ renew(#proc{first = First} = Proc, {ok, {{_, Vsn}, _}}, _) ->
 renew(Proc, _, _) ->
     {no_answer, Proc}.
 
-%% While the user converts one server, the calls for its siblings wait.
-restart(false, _) ->
+%% While the user converts one server, the calls for its siblings wait. A conversion that has ended
+%% since the servers were asked has outdated their answers.
+restart(false, _, _) ->
     ok;
-restart(Cause, Tree) ->
-    case lists:any(fun(#proc{pid = Pid}) -> is_suspended(Pid) end, servers(Tree)) of
+restart(Cause, WasSuspended, Tree) ->
+    case WasSuspended orelse has_suspended(Tree) of
         true -> ok;
         false -> throw(Cause)
     end.
+
+has_suspended(Tree) -> lists:any(fun(#proc{pid = Pid}) -> is_suspended(Pid) end, servers(Tree)).
 
 without_reading(#proc{reading = #{problems := Problems} = Reading} = Proc) ->
     Proc#proc{reading = Reading#{stamp := 0, problems := Problems -- [?TOUCHED]}};
