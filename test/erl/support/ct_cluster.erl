@@ -91,6 +91,8 @@ clear(Config) ->
             _ = settled(Config),
             persistent_term:put(Key, Workers);
         false ->
+            %% A failed case may have left a linked process in a call to a node that is killed now.
+            _ = process_flag(trap_exit, true),
             quorate_ct:clear(Context, Client, Members, quorate_ct:others(Context, Client))
     end.
 

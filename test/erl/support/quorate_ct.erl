@@ -562,11 +562,13 @@ retry(What, Reasons, Call, TimeoutMs) ->
         not lists:member(Answer, [{error, Reason} || Reason <- Reasons]) andalso {true, Answer}
     end, TimeoutMs).
 
-%% Milliseconds, and the result.
+%% Milliseconds, and the result. Deadlines count whole milliseconds of this clock, so on a finer one
+%% a wait of 300 ms can take 299.1.
 -spec take_time(fun(() -> Result)) -> {non_neg_integer(), Result}.
 take_time(Fun) ->
-    {Micro, Result} = timer:tc(Fun),
-    {Micro div 1000, Result}.
+    Start = erlang:monotonic_time(millisecond),
+    Result = Fun(),
+    {erlang:monotonic_time(millisecond) - Start, Result}.
 
 node_name(Context, Name) ->
     list_to_atom(Name ++ "@" ++ maps:get(host, Context, "127.0.0.1")).
