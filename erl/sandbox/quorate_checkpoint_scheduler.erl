@@ -321,7 +321,10 @@ start(Child, Watch, #checkpoints{saver = undefined, waiting = Waiting} = Checkpo
 start(_, Watch, Checkpoints) ->
     {ok, Watch, Checkpoints}.
 
-%% A callback may read anything, for example a table that other processes write.
+%% A tree that has just changed is rarely idle, so the further reads are left to its next periodic
+%% checkpoint. A callback may read anything, for example a table that other processes write.
+check(_, #checkpoints{saves_changes = true}) ->
+    none;
 check(Child, #checkpoints{config = #{callback := get_state, interval := Interval}} = Checkpoints) ->
     {Interval, fun(Outcome) -> is_saved(Child, Outcome, Checkpoints) end};
 check(_, _) ->

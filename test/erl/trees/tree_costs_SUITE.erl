@@ -19,7 +19,16 @@ cases() ->
      a_cast_reaches_an_idle_child, a_part_equals_the_whole, a_child_finishes_among_many,
      shared_terms_are_refused_unencoded, members_cost_little, indexes_outlast_a_trace_session,
      a_burst_of_waiting_casts, ended_tasks_leave_nothing_behind,
-     a_late_collector_lists_only_running_work].
+     a_late_collector_lists_only_running_work, an_unused_durable_tree_is_left_alone].
+
+%% Its first checkpoint saves a change, so only a later one finds it idle.
+an_unused_durable_tree_is_left_alone(Config) -> on_node(Config, fun() ->
+    create([named(unused, 0)], #{tree => #{durable => true}, checkpoint => #{interval => 20}}),
+    {ok, Sandbox, _} = quorate_node_table:sandbox(tree),
+    ?awaitMatch(true, lists:member(Sandbox, quorate_idle_monitor:saved())),
+    ?assertMatch({ok, [#{state := 0}]},
+                 quorate_tree:decode(element(2, quorate:recover_state(tree))))
+end).
 
 %% The process in the middle has ended before the collector learns of it.
 a_late_collector_lists_only_running_work(Config) -> on_node(Config, fun() ->
