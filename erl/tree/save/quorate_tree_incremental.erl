@@ -10,7 +10,7 @@
 -module(quorate_tree_incremental).
 
 -export([new/2, value/1, is_whole/2, plan/2, answer/2, finish/2]).
--export([plan_root/2, no_part/0, take/2, save_root/1]).
+-export([plan_root/2, no_part/0, take/2, save_root/2]).
 
 -export_type([quick/0, plan/0, part/0]).
 
@@ -127,8 +127,9 @@ finish({Records, Drifted, IsIdle}, #quick{tree = Old, value = OldValue} = Before
           {part, part()} | {whole | again | timeout, #tree{}}.
 take(Plan, Until) -> take(Plan, ?ROUNDS, Until).
 
--spec save_root(plan()) -> {part, part()} | {whole, #tree{}}.
-save_root(#plan{part = Part}) -> save(Part, []).
+%% @doc What is known of one server is small, so bringing it along costs less than fetching it.
+-spec save_root(plan(), quorate_tree_save:known()) -> {part, part()} | {whole, #tree{}}.
+save_root(#plan{part = Part}, Known) -> save(Part, [], fun() -> Known end).
 
 take(#plan{part = Before} = Plan, Rounds, Until) ->
     case Rounds > 0 andalso quorate_tree_snapshot:is_listed(Before) of
@@ -141,7 +142,7 @@ taken({ok, Part}, #plan{part = Before, others = Others, fresh = Fresh} = Plan, R
         andalso changed([Seen || #seen{} = Seen <- Fresh]) =:= [],
     case {IsSame, look(Others, [], [])} of
         {true, {[], Drifted}} ->
-            save(Part, Drifted);
+            save(Part, Drifted, fun() -> fetch(known, Part) end);
         {true, {Paths, _}} ->
             More = fetch(Paths, Part),
             Root = (Part#tree.root)#proc{children = maps:merge(records(Part), More)},
@@ -173,8 +174,8 @@ shapes(Part) -> [shape(Proc) || Proc <- maps:values(records(Part))].
 shape(#proc{tables = Tables, reading = #{children := Linked}}) -> {Tables, Linked};
 shape(#proc{reading = none}) -> none.
 
-save(#tree{is_idle = IsIdle} = Part, Drifted) ->
-    Saved = quorate_tree_save:part(records(Part), fun() -> fetch(known, Part) end),
+save(#tree{is_idle = IsIdle} = Part, Drifted, GetKnown) ->
+    Saved = quorate_tree_save:part(records(Part), GetKnown),
     case [Proc || #proc{problems = [_ | _]} = Proc <- maps:values(Saved)] of
         [] -> {part, {Saved, Drifted, IsIdle}};
         _ -> {whole, whole(Part)}

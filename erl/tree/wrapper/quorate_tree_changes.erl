@@ -74,6 +74,8 @@ differs_only_in_timeouts({_, _, #{root := Old} = Before}, {_, _, #{root := New} 
 
 is_alike(Same, Same) ->
     true;
+is_alike(#{body := Old}, #{body := New}) when Old =/= New ->
+    false;
 is_alike(#{} = Old, #{} = New) ->
     {Before, After} = {maps:get(children, Old, #{}), maps:get(children, New, #{})},
     without_times(Old) =:= without_times(New) andalso map_size(Before) =:= map_size(After)
