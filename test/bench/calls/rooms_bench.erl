@@ -67,7 +67,7 @@ part("release", Kind, Rooms) ->
     Clusters = [#{nodes => cluster(Numbers, Ebin), database => []}
                 || {Numbers, Ebin} <- lists:zip([[18, 19, 20], [21, 22, 23]], builds())],
     [begin
-         servers_load:run(Nodes, ?CALLERS, Count, fun(I) -> open({Kind, I}, members(4)) end),
+         servers_load:run(Nodes, ?CALLERS, Count, fun(I) -> start({Kind, I}) end),
          [servers_load:run([N], ?CALLERS, Count, fun(I) -> call({Kind, I}, look) end) || N <- Nodes]
      end || #{nodes := Nodes} <- Clusters],
     Calls = fun(Request) ->
@@ -78,7 +78,7 @@ part("release", Kind, Rooms) ->
                      Op = fun(I) -> start({Kind, Round * Count + I}) end,
                      cpu_us(Cluster, ?CALLERS, Count, Op)
              end,
-    [in_turns([Title, ", over 0.11.0"], Measure, Clusters)
+    [side_by_side([Title, ", over 0.11.0"], Measure, Clusters)
      || {Title, Measure} <- [{"a read", Calls(look)}, {"a write", Calls(move)},
                              {"a start", Starts}]],
     [calls_kit:stop(Nodes) || #{nodes := Nodes} <- Clusters],
@@ -172,17 +172,13 @@ cpu_us(#{nodes := Nodes} = Cluster, Callers, Limit, Op) ->
     timer:sleep(min(300, ms() div 3)),
     1.0e6 * (keys_cluster:cpu(Cluster) - Before) / max(1, Calls).
 
-%% Whichever cluster comes second shares the machine with the last work of the first.
-in_turns(Title, Measure, [New, Old]) ->
-    Pair = fun(Round) when Round rem 2 =:= 0 ->
-                   Ours = Measure(New, Round),
-                   {Ours, Measure(Old, Round)};
-              (Round) ->
-                   Theirs = Measure(Old, Round),
-                   {Measure(New, Round), Theirs}
-           end,
-    {OfNew, OfOld} = lists:unzip(lists:map(Pair, lists:seq(1, rounds()))),
-    row(Title, OfNew, OfOld).
+%% The speed of a shared machine changes from second to second, so both clusters work at once.
+side_by_side(Title, Measure, Clusters) ->
+    Rounds = [list_to_tuple(servers_load:together([fun() -> Measure(Cluster, Round) end
+                                                   || Cluster <- Clusters]))
+              || Round <- lists:seq(1, rounds())],
+    {Ours, Theirs} = lists:unzip(Rounds),
+    row(Title, Ours, Theirs).
 
 column(Key, Rounds) -> [map_get(Key, Round) || Round <- Rounds].
 
