@@ -4,7 +4,8 @@
 %% starts after `net_kernel:start' (quorate_starter).
 -module(quorate_mode).
 
--export([facts/0, is_release/0, runs_mix/0, is_mix_prod/0, choose/2, can_call/0, address/1]).
+-export([facts/0, is_development/0, is_release/0, runs_mix/0, is_mix_prod/0]).
+-export([choose/2, can_call/0, address/1]).
 -export([expect_name/1, await_member/1, put_obstacle/1, obstacle/0]).
 
 -export_type([facts/0]).
@@ -15,11 +16,14 @@
 -define(OBSTACLE, quorate_mode_obstacle).
 -define(IS_RELEASE, quorate_is_release).
 
-%% @doc `is_development': Mix or rebar3 runs this node.
 -spec facts() -> facts().
 facts() ->
     #{has_name => is_alive(), is_linux => os:type() =:= {unix, linux},
-      is_development => runs_mix() orelse erlang:module_loaded(rebar3) andalso not is_release()}.
+      is_development => is_development()}.
+
+%% @doc Returns whether Mix or rebar3 runs this node.
+-spec is_development() -> boolean().
+is_development() -> runs_mix() orelse erlang:module_loaded(rebar3) andalso not is_release().
 
 %% @doc Returns whether Mix runs this node. A release may contain Mix, too.
 -spec runs_mix() -> boolean().

@@ -115,7 +115,7 @@ code(Module, Args) ->
 mode(none) ->
     check;
 mode(_) ->
-    case is_pid(whereis(quorate_local)) orelse quorate_mode:runs_mix() of
+    case is_pid(whereis(quorate_local)) orelse quorate_mode:is_development() of
         true -> development;
         false -> cluster
     end.

@@ -12,7 +12,8 @@
 
 suite() -> [{timetrap, {seconds, 120}}].
 
-all() -> [three_starts_and_three_restores, quorate_is_no_client, an_isolated_tree].
+all() -> [three_starts_and_three_restores, quorate_is_no_client, an_isolated_tree,
+          under_rebar3].
 
 init_per_suite(Given) ->
     Config = ct_cluster:start(quorate_ct:start(tree_watch), [], Given),
@@ -72,3 +73,17 @@ an_isolated_tree(Config) -> ct_trees:on_node(Config, fun() ->
     ?awaitMatch(#{tree_hints := {1, [{_, <<"ct_waiter repeats an effect", _/binary>>}]}},
                 quorate_tree_hint_table:summary())
 end).
+
+%% `rebar3 shell --name' uses members, and is development too.
+under_rebar3(Config) ->
+    ct_trees:load_beam(?config(node, Config), ct_watched:compile(rebar3, "main() -> ok.")),
+    ct_trees:on_node(Config, fun() ->
+        scores = ets:new(scores, [named_table, public]),
+        try
+            start(fun() -> 0 end),
+            run(fun() -> ets:insert(scores, {ann, 1}) end),
+            ?assertEqual([outside_table], reasons())
+        after
+            true = code:delete(rebar3)
+        end
+    end).
