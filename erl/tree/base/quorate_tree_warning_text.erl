@@ -195,7 +195,9 @@ change(state_from_database, #{module := Name}) ->
 
 wrap(#{during := During}) when During =:= message; During =:= sibling ->
     ["wrap the line of init that sends this message in ", guard];
-wrap(#{during := event}) -> ["leave out the next_event of init if ", restoring, " is true"];
+wrap(#{during := event}) ->
+    ["leave out the next_event of init, or skip that part of the state enter call, if ", restoring,
+     " is true"];
 wrap(#{during := task}) -> ["wrap the line that starts the task in ", guard];
 wrap(#{during := start}) -> ["wrap that line, or the line of init that causes it, in ", guard];
 wrap(_) -> ["wrap that line, or the call that leads to it, in ", guard].
@@ -208,9 +210,11 @@ others(_) ->
 %% A state machine has no `handle_info'.
 for_behaviour(Parts, Module) when is_list(Parts) -> [for_behaviour(Part, Module) || Part <- Parts];
 for_behaviour(on_started, Module) ->
-    case erlang:function_exported(Module, callback_mode, 0) of
-        true -> on_started_event;
-        false -> on_started
+    case {erlang:function_exported(Module, callback_mode, 0),
+          erlang:function_exported(Module, handle_event, 4)} of
+        {true, true} -> on_started_event;
+        {true, false} -> on_started_in_state;
+        {false, _} -> on_started
     end;
 for_behaviour(Part, _) ->
     Part.
@@ -268,6 +272,8 @@ code(elixir, on_started) -> "handle_info(:started, state)";
 code(erlang, on_started) -> "handle_info(started, State)";
 code(elixir, on_started_event) -> "handle_event(:info, :started, state, data)";
 code(erlang, on_started_event) -> "handle_event(info, started, State, Data)";
+code(elixir, on_started_in_state) -> "state_name(:info, :started, data)";
+code(erlang, on_started_in_state) -> "StateName(info, started, Data)";
 code(elixir, via) -> "{:via, Quorate.Tree.Registry, {MyRegistry, key}}";
 code(erlang, via) -> "{via, quorate_tree, Id}";
 code(elixir, terminate) -> "def terminate(_reason, _state), do: :ok";

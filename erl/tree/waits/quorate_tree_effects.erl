@@ -285,6 +285,7 @@ is_client(To, _) when node(To) =/= node() ->
     lists:member(node(To), nodes());
 is_client(To, Module) ->
     quorate_tree_name_table:address(To) =/= error
+        orelse quorate_tree_outside:is_event_manager(To, Module)
         orelse quorate_tree_outside:is_client(To, Module)
                andalso not quorate_tree_outside:is_system(To).
 

@@ -5,7 +5,7 @@
 -module(quorate_tree_outside).
 
 -export([is_client/2, is_users/1, is_users_code/2, is_system/1, is_quorate/1, is_table/2]).
--export([registry/1, holders/1, name/1]).
+-export([is_event_manager/2, registry/1, holders/1, name/1]).
 
 -include("../quorate_tree_otp.hrl").
 
@@ -23,6 +23,14 @@ is_client(To, Module) ->
     quorate_tree_name_table:address(To) =/= error
         orelse is_process_alive(To) andalso quorate_process_kind:of_process(To) =/= task
                andalso runs_users_code(To, Module).
+
+%% @doc Returns true for a `gen_event' of the application of `Module', or of none. Its code is
+%% OTP's, so only its application tells it from a library's, such as a logger.
+-spec is_event_manager(pid(), module()) -> boolean().
+is_event_manager(Pid, Module) ->
+    module(Pid) =:= gen_event
+        andalso lists:member(application:get_application(Pid),
+                             [undefined, application:get_application(Module)]).
 
 -spec is_users(pid()) -> boolean().
 is_users(Pid) ->

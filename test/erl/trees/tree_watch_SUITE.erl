@@ -51,7 +51,9 @@ after_start(Fun) ->
 
 effects_of_init(Config) -> on_node(Config, fun() ->
     ok = ?REGISTRY:put_meta(topics, pubsub, phoenix),
+    {ok, _} = gen_event:start_link({local, news}),
     Effects = [{"casts to lobby", fun ct_watched:announce/0},
+               {"sends a message to news", fun() -> gen_event:notify(news, opened) end},
                {"sends a message to lobby", fun() -> lobby ! opened end},
                {"broadcasts through topics", fun dispatch/0},
                {"file:write_file/2", fun() -> file:write_file("/dev/null", "opened") end},
@@ -62,6 +64,7 @@ effects_of_init(Config) -> on_node(Config, fun() ->
          start(init(fun() -> once(Effect) end)),
          is_silent()
      end || {Seen, Effect} <- Effects],
+    ok = gen_event:stop(news),
     ok = ?REGISTRY:delete_meta(topics, pubsub)
 end).
 
@@ -97,6 +100,11 @@ a_state_machine(Config) -> on_node(Config, fun() ->
     ?awaitMatch([start_effect], reasons()),
     says(start_effect, ["writes to the database", "next_event", "handle_event(info, started"]),
     Start(true),
+    is_silent(),
+    Enter = fun(Fun) -> start({gen_statem, start_link, [ct_watched_entry, Fun, []]}) end,
+    Enter(fun ct_watched:announce/0),
+    says(start_effect, ["skip that part of the state enter call", "StateName(info, started"]),
+    Enter(fun() -> once(fun ct_watched:announce/0) end),
     is_silent()
 end).
 
@@ -118,6 +126,7 @@ harmless_starts(Config) -> on_node(Config, fun() ->
         ok = pg:join(rooms, self()),
         {ok, _} = timer:send_interval(60000, tick),
         ok = logger:warning("opened"),
+        ok = gen_event:notify(erl_signal_server, opened),
         ok = io:format("opened~n"),
         {ok, _} = file:read_file("/dev/null"),
         {error, nofile} = code:ensure_loaded(no_such_module),
