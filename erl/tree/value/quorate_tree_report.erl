@@ -17,6 +17,11 @@
 
 -define(MESSAGE_MAX, 1024).
 -define(SUBJECT_MAX, 130).
+-define(IN_ERLANG, [{<<"add alias Quorate.Tree.Registry to the calling module, or ">>, <<>>},
+                    {<<"Quorate.Tree.">>, <<"quorate_tree:">>},
+                    {<<"restoring?/0">>, <<"restoring/0">>},
+                    {<<"Process.alive?">>, <<"is_process_alive/1">>},
+                    {<<"a GenServer or an Agent">>, <<"a gen_server">>}]).
 
 -spec info(#tree{}, non_neg_integer(), quorate_tree_host:host()) -> quorate_tree:info().
 info(Tree, Rollbacks, Host) ->
@@ -46,7 +51,7 @@ problems(Procs) ->
           quorate_tree:problem().
 problem(Path, Module, {Reason, Field}) ->
     #{path => Path, module => Module, field => Field, reason => Reason,
-      remedy => list_to_binary(remedy(Reason, Field))}.
+      remedy => in_syntax(quorate_wording:syntax(Module), list_to_binary(remedy(Reason, Field)))}.
 
 -spec summary(#tree{}) -> summary().
 summary(Tree) ->
@@ -106,6 +111,12 @@ log_rules(#tree{root = #proc{module = Root}} = Tree, Host) ->
     quorate_tree_rules:log_missing(quorate_tree_walk:list(Tree)).
 
 %% Internals
+
+in_syntax(elixir, Remedy) ->
+    Remedy;
+in_syntax(erlang, Remedy) ->
+    lists:foldl(fun({Elixir, Erlang}, Text) -> binary:replace(Text, Elixir, Erlang, [global]) end,
+                Remedy, ?IN_ERLANG).
 
 modules(Procs) -> lists:usort([Module || {_, #proc{module = Module}} <- Procs]).
 
@@ -343,7 +354,11 @@ remedy(parent, _) ->
 remedy(handlers, _) ->
     "its event handlers have changed; keep their state in a server, or mark it as fresh";
 remedy(postponed, _) ->
-    "it has postponed events; let it handle them, or mark it as fresh";
+    "it has postponed events, and isn't saved until it has handled them; keep such events in its "
+    "data instead";
+remedy(timer, _) ->
+    has(timer) ++ "; replace apply_after or a timer for another process with send_after to "
+    "self(), or give the child an adapter";
 remedy(timeout_of_init, _) ->
     "it has left a timeout that init sets; set that timeout later, or mark it as fresh";
 remedy(adapter_failed, _) ->

@@ -22,6 +22,7 @@ cases() ->
      a_call_in_one_direction, a_sandbox_has_the_same_id,
      a_missing_tree_is_explained, a_fresh_child_sends, a_monitor_of_nodes, a_timer_of_a_task,
      a_loop_wakes_forever, calls_bypass_quorate, remedies_name_the_option, no_false_hints,
+     remedies_speak_the_modules_language,
      an_adapter_leaves_waits_out, a_looked_up_pid_is_passed_in].
 
 handles_in_replies(Config) -> on_node(Config, fun() ->
@@ -176,6 +177,18 @@ calls_bypass_quorate(Config) -> on_node(Config, fun() ->
     ?assertEqual({[bypasses_quorate], []},
                  {check(child(a), ?DURABLE, ByName), check(child(a), #{}, ByName)})
 end).
+
+remedies_speak_the_modules_language(_) ->
+    Remedy = fun(Module, Reason) ->
+        map_get(remedy, quorate_tree_report:problem([], Module, {Reason, []}))
+    end,
+    Has = fun(Text, Part) -> string:find(Text, Part) =/= nomatch end,
+    [?assertEqual({Reason, true, false},
+                  {Reason, Has(Remedy('Elixir.Room', Reason), "Quorate.Tree"),
+                   Has(Remedy(room, Reason), "Quorate.Tree")})
+     || Reason <- [sends_before_restore, exits_before_restore, own_pid, bypasses_quorate]],
+    ?assert(Has(Remedy(room, sends_before_restore), "quorate_tree:restoring/0")),
+    ?assert(Has(Remedy(room, own_pid), "quorate_tree:after_start/1")).
 
 remedies_name_the_option(Config) -> on_node(Config, fun() ->
     create(child(a)),
