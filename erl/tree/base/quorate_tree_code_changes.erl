@@ -16,11 +16,13 @@
         {begun = #{} :: #{pid() => {module(), Arguments :: [term()]}},
          changes = #{} :: #{pid() => change()}}).
 
+-define(REPAIR_MS, 2000).
+
 -spec start_link() -> gen_server:start_ret().
 start_link() ->
     %% It has to reach a server before the next message does (quorate_tree_version).
     gen_server:start_link({local, ?MODULE}, ?MODULE, [],
-                          [{spawn_opt, [{priority, high}]}, {hibernate_after, 5000}]).
+                          [{spawn_opt, [{priority, high}]}, {hibernate_after, ?REPAIR_MS div 2}]).
 
 %% @doc Returns the code for which the caller's state was last converted, only once.
 -spec take() -> change() | none.
@@ -34,8 +36,8 @@ take() ->
 -spec init([]) -> {ok, #state{}}.
 init([]) ->
     {module, sys} = code:ensure_loaded(sys),
-    ok = case erlang:trace_pattern(?CHANGE_FUNCTION, [{'_', [], [{return_trace}]}],
-                                   [{meta, self()}]) of
+    _ = erlang:send_after(?REPAIR_MS, self(), repair),
+    ok = case put_pattern() of
              1 -> ok;
              0 -> logger:warning("quorate: on this release of OTP, trees don't notice "
                                  "sys:change_code, and would convert such a state again; let them "
@@ -72,10 +74,18 @@ handle_info({trace_ts, Pid, return_from, _, Result, _}, #state{changes = Changes
     end;
 handle_info({'DOWN', _, process, Pid, _}, #state{begun = Begun, changes = Changes} = State) ->
     {noreply, State#state{begun = maps:remove(Pid, Begun), changes = maps:remove(Pid, Changes)}};
+%% A debugger such as recon_trace clears all meta traces.
+handle_info(repair, State) ->
+    _ = erlang:send_after(?REPAIR_MS, self(), repair),
+    _ = erlang:trace_info(?CHANGE_FUNCTION, meta) =:= {meta, false} andalso put_pattern(),
+    {noreply, State};
 handle_info(_, State) ->
     {noreply, State}.
 
 %% Internals
+
+put_pattern() ->
+    erlang:trace_pattern(?CHANGE_FUNCTION, [{'_', [], [{return_trace}]}], [{meta, self()}]).
 
 changed(_, {_, [_, _, {down, _}, _, _]}, _) ->
     down;

@@ -20,7 +20,8 @@ cases() ->
      what_new_code_did_to_an_old_state_is_not_saved, a_call_during_the_load_fails,
      a_sleep_saves_the_old_version,
      other_trees_warn, change_code_is_the_conversion, change_code_after_a_save,
-     change_code_after_the_restart, a_suspended_server_stays, so_do_its_siblings,
+     change_code_after_a_debugger, change_code_after_the_restart,
+     a_suspended_server_stays, so_do_its_siblings,
      a_downgrade_restarts_nothing, a_downgrade_may_convert_first,
      an_adapter_meets_only_its_own_state,
      a_reloader_restarts_nothing, without_code_change_nothing_restarts, restarts_take_turns,
@@ -122,6 +123,18 @@ change_code_after_a_save(Config) -> on_node(Config, fun() ->
          ok = change_code(Pid, 1),
          assert_converted_in_place(Pid)
      end || Tree <- ?KINDS]
+end).
+
+%% recon_trace clears all meta traces whenever it starts or stops.
+change_code_after_a_debugger(Config) -> on_node(Config, fun() ->
+    Tracer = whereis(quorate_tree_code_changes),
+    _ = create(#{}),
+    Pid = call(pid),
+    _ = erlang:trace_pattern({sys, '_', '_'}, false, [meta]),
+    ?awaitMatch({meta, Tracer}, erlang:trace_info({sys, do_change_code, 5}, meta)),
+    ok = ct_till:load(2),
+    ok = change_code(Pid, 1),
+    assert_converted_in_place(Pid)
 end).
 
 %% The script of an upgrade can't know that a call has come first.
