@@ -63,11 +63,13 @@ find(Supervisor) ->
     end.
 
 %% @doc For a supervisor whose children weren't found. If it has never run on this node, they may
-%% have a prefix that only the other nodes know.
+%% have a prefix that only the other nodes know. Asking waits for each node, so a node remembers
+%% that another runs the supervisor without a registry.
 -spec confirm_plain(Supervisor :: atom()) -> ok | {error, {not_started, binary()} | timeout}.
 confirm_plain(Supervisor) ->
-    case persistent_term:get({?MODULE, Supervisor}, unknown) of
-        unknown -> ask_others(Supervisor);
+    case {persistent_term:get({?MODULE, Supervisor}, unknown),
+          persistent_term:get({?MODULE, is_plain, Supervisor}, false)} of
+        {unknown, false} -> ask_others(Supervisor);
         _ -> ok
     end.
 
@@ -124,9 +126,10 @@ ask_others(Supervisor) ->
     Nodes = lists:usort([node() | Workers ++ nodes()]),
     Answers = lists:zip(Nodes, quorate_remote:multicall(Nodes, quorate_prefixes, all, [], ?ASK_MS)),
     Silent = [Node || {Node, {error, {erpc, _}}} <- Answers, lists:member(Node, Workers)],
+    Answering = [Node || {Node, {ok, _}} <- Answers],
     Prefixes = [Prefix || {_, {ok, #{Supervisor := Prefix}}} <- Answers],
     HasRegistry = case Prefixes of
-                      [] -> quorate_remote:any(Nodes -- Silent, quorate_prefixes, has_had_child,
+                      [] -> quorate_remote:any(Answering, quorate_prefixes, has_had_child,
                                                [Supervisor], ?ASK_MS);
                       _ -> lists:usort(Prefixes) =/= [quorate_keys:children_prefix(Supervisor)]
                   end,
@@ -135,7 +138,8 @@ ask_others(Supervisor) ->
             mistake(not_started, "~ts has the option registry, so start it on this node too",
                     [Supervisor]);
         {false, [], [_ | _]} -> {error, timeout};
-        {false, _, _} -> ok
+        {false, [], []} -> ok;
+        {false, _, _} -> persistent_term:put({?MODULE, is_plain, Supervisor}, true)
     end.
 
 overlapping(Name, Prefix) ->

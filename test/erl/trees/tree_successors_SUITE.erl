@@ -173,7 +173,11 @@ a_node_without_the_supervisor(Config) ->
          || {Function, Args} <- [{which_children, []}, {child_ids, []}, {count_children, []},
                                  {child, [9]}, {whereis, [9]}, {terminate_child, [9]}]],
         ?assertError({not_started, _}, quorate_supervisor:whereis_name({rooms, 9})),
-        ?assertEqual({[], []}, {which_children(plain), child_ids(unknown)})
+        ?assertEqual({[], []}, {which_children(plain), child_ids(unknown)}),
+        Ask = {quorate_supervisor_naming, ask_others, 1},
+        1 = erlang:trace_pattern(Ask, true, [call_count]),
+        ?assertEqual(undefined, quorate_supervisor:whereis_name({plain, 9})),
+        ?assertEqual({call_count, 0}, erlang:trace_info(Ask, call_count))
     end),
     ok = on(?config(a, Config), fun() -> terminate_child(rooms, 9) end).
 
