@@ -215,13 +215,14 @@ scheduler(Scope) ->
 
 %% @doc Returns whether the scope of the calling process is from Quorate.Case (`exunit'), or from a
 %% test with this option.
--spec has_flag(exunit | repeat_projections | skip_pauses | await_jobs) -> boolean().
+-spec has_flag(exunit | repeat_projections | skip_pauses | await_jobs | strict_trees) -> boolean().
 has_flag(Flag) ->
     Text = case Flag of
                exunit -> <<"+">>;
                repeat_projections -> <<"+repeat">>;
                skip_pauses -> <<"+skip">>;
-               await_jobs -> <<"+jobs">>
+               await_jobs -> <<"+jobs">>;
+               strict_trees -> <<"+strict">>
            end,
     binary:match(scope(), Text) =/= nomatch.
 

@@ -28,7 +28,8 @@ defmodule Quorate.Case do
       has interrupted.
     * `delete_trees: true`: the trees that the test has created are deleted when it ends.
     * `strict_trees: true`: the test fails if a tree that it has created gets a
-      [hint](tree-hints.md). Otherwise hints are only printed after the suite.
+      [hint](tree-hints.md). Otherwise hints are only printed after the suite. To see their effects,
+      `crash!/2`, `sleep!/2` and `move!/2` then give the tasks of a tree's start up to 2 s.
 
   The other options are those of `ExUnit.Case`. After `use MyApp.DataCase` or another case template,
   write `use Quorate.Case` without them. Plain sandboxes and names are not isolated.
@@ -46,14 +47,19 @@ defmodule Quorate.Case do
 
   @wait_ms 15_000
   # Their names in a scope; see :quorate_server_table.has_flag/1.
-  @flags [repeat_projections: "repeat", skip_pauses: "skip", await_jobs: "jobs"]
+  @flags [
+    repeat_projections: "repeat",
+    skip_pauses: "skip",
+    await_jobs: "jobs",
+    strict_trees: "strict"
+  ]
 
   defmacro __using__(options) do
     is_case = Keyword.has_key?(__CALLER__.macros, ExUnit.Case)
 
     {own, options} =
       if Keyword.keyword?(options),
-        do: Keyword.split(options, [:clock, :delete_trees, :strict_trees | Keyword.keys(@flags)]),
+        do: Keyword.split(options, [:clock, :delete_trees | Keyword.keys(@flags)]),
         else: {[], options}
 
     imports = Quorate.Case.Imports.needed(__CALLER__, Quorate.Generated.helpers())
@@ -86,7 +92,7 @@ defmodule Quorate.Case do
     if :erlang.module_loaded(DBConnection), do: Quorate.Case.Finisher.start()
     scope = :quorate_server_table.scope()
     deletes = flag?(:delete_trees, Map.get(tags, :delete_trees, options[:delete_trees]))
-    is_strict = flag?(:strict_trees, Map.get(tags, :strict_trees, options[:strict_trees]))
+    is_strict = :quorate_server_table.has_flag(:strict_trees)
 
     fn ->
       hints = if is_strict, do: Quorate.Case.Trees.hints(scope), else: []
@@ -145,7 +151,7 @@ defmodule Quorate.Case do
     with :timeout <- await(fn -> running!(id, kind).pid != pid end),
          do: raise("#{kind} #{id} did not restart in time")
 
-    if kind == :tree, do: :quorate_tree_watcher.await(), else: :ok
+    if kind == :tree, do: await_hints(), else: :ok
   end
 
   @doc "Puts a server or a tree to sleep, and waits for that. The next call loads its saved state."
@@ -268,11 +274,16 @@ defmodule Quorate.Case do
   defp target!(module, key) do
     if id = Quorate.Case.Trees.id(module, key) do
       :ok = Quorate.Case.Trees.carried!(id)
-      :ok = :quorate_tree_watcher.await()
+      :ok = await_hints()
       {:tree, id}
     else
       {:server, Quorate.Server.id({module, key})}
     end
+  end
+
+  # That lets the tasks of a start finish, which another test may want to interrupt.
+  defp await_hints do
+    if :quorate_server_table.has_flag(:strict_trees), do: :quorate_tree_watcher.await(), else: :ok
   end
 
   defp explored?, do: :quorate_explore_hooks.is_explored(:quorate_server_table.scope())

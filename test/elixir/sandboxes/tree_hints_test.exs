@@ -23,6 +23,12 @@ defmodule Quorate.TreeHintsTest do
     end
   end
 
+  defmodule Loader do
+    def init(_), do: {:ok, send(self(), :load)}
+    def handle_info(:load, state), do: Task.async(Process, :sleep, [:infinity]) && {:noreply, state}
+    def handle_info(_, state), do: {:noreply, state}
+  end
+
   defmodule Game.Meter, do: def(read, do: 7)
 
   defmodule Game.Bank do
@@ -49,6 +55,13 @@ defmodule Quorate.TreeHintsTest do
       end)
 
       assert log == ""
+    end
+
+    # A wait before the crash and another after it would take 4 s.
+    test "interrupts a task of the start" do
+      id = Trees.start(Loader, nil)
+      assert {micros, :ok} = :timer.tc(fn -> crash!(Quorate.Tree, id) end)
+      assert micros < 3_500_000
     end
 
     @tag strict_trees: true
@@ -130,7 +143,7 @@ defmodule Quorate.TreeHintsTest do
   end
 
   test "only strict tests with a hint of their own fail", %{suite: suite} do
-    assert suite =~ ~r/6 tests, 2 failures|4\/6 passed/
+    assert suite =~ ~r/7 tests, 2 failures|5\/7 passed/
     assert suite =~ ~r/\d\) test fails by its tag/
     assert suite =~ ~r/\d\) test fails by the option/
     assert suite =~ ~r/strict_trees: a move would break a tree of this test\s+InStrict keeps/
