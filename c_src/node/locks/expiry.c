@@ -5,12 +5,14 @@
  * left could block reads until the next acquisition (state/README.md), so a
  * lock that isn't known to be sealed is sealed again before it expires. */
 #include "base/err.h"
+#include "base/numbers.h"
 #include "node/locks/internal.h"
 
 enum {
     CHECKS_A_TICK = 4096,
     AGAIN_MS = 1000, /* until an expiry that was not applied is repeated */
-    SEALS_MAX = 64,  /* at a time */
+    SEALS_MIN = 64,  /* at a time, whatever the size of the states */
+    SEALS_MAX = 512,
     SEAL_TIMEOUT_MS = 5000,
 };
 
@@ -47,18 +49,33 @@ static void sealed(struct node *node, uint64_t user, struct lock *lock,
 {
     (void)user;
     node->locks->expiry_seal_count--;
+    if (done->rv == 0) {
+        seal_window_note(&node->locks->expiry_window, done->value.size,
+                         node->now_ms);
+    }
     if (lock != NULL && done->rv != ERR_TIMEOUT && done->rv != ERR_STATE_LOST) {
         lock->is_sealed = true;
         lock_deadlines_check_at(&node->machine.registry, lock, 0);
     }
 }
 
+/* A new leader has to seal every lock that expires, and their deadlines come
+ * together. */
+static bool may_seal(const struct node *node)
+{
+    const struct locks *locks = node->locks;
+    uint64_t size = seal_window_size(&locks->expiry_window, node->now_ms);
+
+    return locks->expiry_seal_count <
+           u64_min(u64_max(size, SEALS_MIN), SEALS_MAX);
+}
+
 static void seal_again(struct node *node, struct lock *lock, uint64_t now_ms)
 {
     struct registry *registry = &node->machine.registry;
 
-    if (node->locks->expiry_seal_count >= SEALS_MAX) {
-        lock_deadlines_check_at(registry, lock, now_ms + AGAIN_MS / 10);
+    if (!may_seal(node)) {
+        lock_deadlines_check_at(registry, lock, now_ms + 1); /* next tick */
         return;
     }
     lock_deadlines_check_at(registry, lock, now_ms + SEAL_TIMEOUT_MS);

@@ -7,6 +7,7 @@
 #include "node/locks/locks.h"
 #include "node/states/states.h"
 #include "registry/lock_deadlines.h"
+#include "state/seal_window.h"
 
 enum { LOCK_LISTS = 1024 };
 
@@ -29,6 +30,7 @@ struct locks {
     uint32_t expiry_seal_count; /* seals of expiry.c in progress */
     uint32_t swept;             /* the list that was last swept */
     uint64_t quorum_seen_ms;
+    struct seal_window expiry_window;
 };
 
 extern const struct handler holders_handlers[];

@@ -16,7 +16,8 @@ all() ->
      a_standby_waits_for_its_epoch, a_large_state, states_without_an_owner,
      writers_without_an_epoch_queue, an_owners_state_needs_its_epoch,
      calls_for_sandboxes_are_refused, only_an_unlocked_id_is_deleted, bad_input_creates_nothing,
-     a_new_leader_keeps_the_lock, all_members_are_killed, a_lone_member_sends_standbys_away].
+     a_new_leader_keeps_the_lock, all_members_are_killed, a_lone_member_sends_standbys_away,
+     a_new_leader_ends_many_locks].
 
 init_per_suite(Config) ->
     ct_cluster:start(quorate_ct:start(locks), Config).
@@ -263,6 +264,24 @@ a_lone_member_sends_standbys_away(Config) ->
     ?assertEqual({error, no_quorum}, answer(Standby, 40000)),
     ?assertEqual({error, no_quorum}, ask(Config, A, renew_lock, [Id, Epoch])),
     [quorate_ct:start_member(Context, M) || M <- Others].
+
+%% A new leader seals each lock before it expires. That is no more work than an acquisition.
+a_new_leader_ends_many_locks(Config) ->
+    {Context, Client} = {?config(context, Config), ?config(client, Config)},
+    {Leader, [A, B]} = quorate_ct:leader(Client, ?config(members, Config)),
+    Held = fun() -> maps:get(locks_held, ask(Config, A, status, [])) end,
+    Others = Held(),
+    Calls = [{A, acquire_lock, [N, #{ttl => 2000, timeout => 20000}]} || N <- lists:seq(1, 4000)],
+    {AcquiringUs, Answers} = timer:tc(fun() -> at_once(Config, Calls) end),
+    ok = quorate_ct:kill_member(Context, Leader),
+    _ = quorate_ct:await_leader(Client, [A, B]),
+    ?assertEqual([], [Answer || {error, _} = Answer <- Answers]),
+    Began = erlang:monotonic_time(millisecond),
+    true = quorate_ct:await(expiries, fun() -> Held() =< Others end),
+    LateMs = erlang:monotonic_time(millisecond) - Began - 2000,
+    ct:log("acquired in ~b ms, ended ~b ms late", [AcquiringUs div 1000, LateMs]),
+    quorate_ct:start_member(Context, Leader),
+    ?assert(LateMs < 3000 + 3 * AcquiringUs div 1000).
 
 %% Helpers
 
