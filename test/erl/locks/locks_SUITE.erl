@@ -3,6 +3,7 @@
 -module(locks_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
+-include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
 
 -define(LONG, #{ttl => 60000}).
@@ -281,7 +282,7 @@ a_new_leader_ends_many_locks(Config) ->
     LateMs = erlang:monotonic_time(millisecond) - Began - 2000,
     ct:log("acquired in ~b ms, ended ~b ms late", [AcquiringUs div 1000, LateMs]),
     quorate_ct:start_member(Context, Leader),
-    ?assert(LateMs < 3000 + 3 * AcquiringUs div 1000).
+    ?assertWithin(3000 + 3 * AcquiringUs div 1000, LateMs).
 
 %% Helpers
 
