@@ -10,6 +10,9 @@
 %%   it has come before, or that is the reason    set aside: a poller, or a countdown that is over
 %%   otherwise                                    spent, or each successor would stop on it too
 %% '''
+%%
+%% The first row doesn't apply if that `init' has got `false' from quorate_tree:restoring/0, since
+%% the new one may skip the timer.
 -module(quorate_tree_spent).
 
 -export([after_exit/3, set_aside/3, after_set_aside/2]).
@@ -91,8 +94,9 @@ is_of_init(Item, Entry) ->
     History = quorate_tree_history:of_entry(Entry),
     Begun = [Kind || {Type, Kind} <- maps:keys(maps:get(begun, History, #{})),
                      lists:member(Type, [timer, interval, timeout])],
-    lists:member(quorate_tree_init_timers:kind(message(Item)),
-                 Begun ++ quorate_tree_init_timers:of_init(History)).
+    not is_map_key(is_first_init, History)
+        andalso lists:member(quorate_tree_init_timers:kind(message(Item)),
+                             Begun ++ quorate_tree_init_timers:of_init(History)).
 
 %% The entry may be older than that knowledge, and the successor may stop at once too.
 with_repeat(Kind, Repeat, Entry) ->

@@ -5,7 +5,7 @@
 %% never have anything to note.
 -module(quorate_tree_evidence).
 
--export([asked/1, ended/1, started_task/0, saw_work/2, add_to/1, has_asked/0]).
+-export([asked/1, ended/1, started_task/0, saw_work/2, add_to/1, has_asked/0, is_first_init/0]).
 
 -export_type([evidence/0]).
 
@@ -26,6 +26,9 @@ asked(Answer) -> note(restoring, Answer).
 
 -spec has_asked() -> boolean().
 has_asked() -> is_map_key(restoring, own()).
+
+-spec is_first_init() -> boolean().
+is_first_init() -> maps:find(restoring, own()) =:= {ok, false}.
 
 %% @doc Takes waits that have ended.
 -spec ended([#wait{}]) -> ok.

@@ -17,9 +17,11 @@
 -type kind() :: {timer | interval | timeout | subscription | monitor | uncarried, term()}.
 -type begun() :: #{Key :: term() => {kind(), Position :: pos_integer()}}.
 %% A part of the stored history. `timers' has the kinds of all timers that the process has set.
+%% `is_first_init': its `init' has got `false' from quorate_tree:restoring/0.
 -type stored() :: #{begun := #{kind() => Count :: pos_integer()},
                     running := #{{kind(), pos_integer()} => Key :: term()},
-                    timers := [quorate_tree_init_timers:kind()], atom() => term()}.
+                    timers := [quorate_tree_init_timers:kind()], is_first_init => true,
+                    atom() => term()}.
 
 -define(IS_PAIRED(Kind), (element(1, Kind) =:= monitor orelse element(1, Kind) =:= uncarried)).
 
@@ -34,7 +36,12 @@ new(Waits) ->
 
 -spec stored(#known{}) -> stored().
 stored(#known{begun = Begun, waits = Waits, history = History}) ->
-    #{begun => maps:from_list(lists:sort(maps:values(Begun))),
+    First = case quorate_tree_evidence:is_first_init() of
+                true -> #{is_first_init => true};
+                false -> #{}
+            end,
+    First#{
+      begun => maps:from_list(lists:sort(maps:values(Begun))),
       running => maps:from_list([{Place, Key} || {Key, {Kind, _} = Place} <- maps:to_list(Begun),
                                                  ?IS_PAIRED(Kind), is_map_key(Key, Waits)]),
       timers => lists:sort(maps:keys(maps:get(canceled, History, #{})))}.

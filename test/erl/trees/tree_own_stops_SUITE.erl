@@ -21,7 +21,8 @@ cases() ->
     [a_signal_to_itself_ends_a_root, a_signal_to_itself_ends_a_child, other_signals_delete_nothing,
      a_stopping_node_deletes_nothing, a_poller_reconnects, a_state_machine_reconnects,
      a_poller_reconnects_after_a_sleep, an_endless_outage_is_noted, a_countdown_stops_once,
-     an_only_timer_stops_once, a_doubtful_poller_can_be_resent].
+     an_only_timer_stops_once, a_doubtful_poller_can_be_resent,
+     only_the_first_init_begins_the_loop].
 
 a_signal_to_itself_ends_a_root(Config) -> on_node(Config, fun() ->
     [begin
@@ -164,6 +165,16 @@ a_doubtful_poller_can_be_resent(Config) -> on_node(Config, fun() ->
     await_polls(3)
 end).
 
+%% The hint `start_effect' asks for such a guard.
+only_the_first_init_begins_the_loop(Config) -> on_node(Config, fun() ->
+    [begin
+         start(Place, guarded, ?DURABLE),
+         await_polls(3),
+         disconnect(),
+         await_polls(3)
+     end || Place <- [child, root]]
+end).
+
 %% Helpers
 
 signal_self(Function) ->
@@ -195,9 +206,16 @@ assert_no_further_stop(Label) ->
 %% The servers. The flag says whether their connection is closed.
 
 init(machine) -> {ok, idle, none};
+init(guarded) ->
+    State = #{kind => poller, reason => {shutdown, closed}, count => 0, is_guarded => true},
+    case quorate_tree:restoring() of
+        true -> {ok, State};
+        false -> {ok, arm(?FIRST_MS, [], State)}
+    end;
 init({Kind, Reason}) -> {ok, #{kind => Kind, reason => Reason, count => 0}}.
 
 handle_call(ping, _, State) -> {reply, ok, State};
+handle_call(start, _, #{is_guarded := true} = State) -> {reply, ok, State};
 handle_call(start, _, #{kind := in_message} = State) -> {reply, ok, arm(?FIRST_MS, "abc", State)};
 handle_call(start, _, State) -> {reply, ok, arm(?FIRST_MS, [], State)}.
 
