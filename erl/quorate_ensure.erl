@@ -63,6 +63,9 @@ outcome({Module, Function, Arguments}) ->
         ignore -> ok;
         {error, {already_started, _}} -> ok;
         {error, already_present} -> ok;
+        %% The child has finished at once, so another attempt would repeat its work.
+        {error, Done} when Done =:= normal; Done =:= not_found;
+                           Done =:= {start_failed, ended_in_deployment} -> ok;
         {error, Reason} -> {error, Reason}
     catch
         Class:Reason:Stack -> {error, {exception, Class, Reason, Stack}}

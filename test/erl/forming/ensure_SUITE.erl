@@ -10,7 +10,9 @@
 
 suite() -> [{timetrap, {seconds, 120}}].
 
-all() -> [the_first_boot_of_a_cluster, a_failing_start_is_noted, a_note_in_local_mode].
+all() ->
+    [the_first_boot_of_a_cluster, a_failing_start_is_noted, a_note_in_local_mode,
+     a_child_that_finishes_runs_once].
 
 init_per_testcase(_, Config) -> [{context, quorate_ct:start(ensure)} | Config].
 
@@ -52,7 +54,28 @@ is_noted(Settings, Config) -> on(ct_nodes:start(?config(context, Config), "a", S
     ?awaitMatch([], notes())
 end).
 
+a_child_that_finishes_runs_once(Config) ->
+    Node = ct_nodes:start(?config(context, Config), "a", [{member, local}]),
+    Rooms = #{name => rooms, registry => quorate_tree, prefix => "room:",
+              tree => #{durable => true}},
+    Child = fun(Key) -> #{start => {?MODULE, start_once, [Key]}, restart => transient} end,
+    Children = [#{id => rooms, start => {quorate_supervisor, start_link, [Rooms]}},
+                quorate_ensure:child_spec(#{supervisor => rooms, child => Child(room)}),
+                quorate_ensure:child_spec(#{id => task, child => Child(task)})],
+    ?assertEqual([{room}, {task}], on(Node, fun() ->
+        ?MODULE = ets:new(?MODULE, [named_table, public, duplicate_bag]),
+        ok = boot(Children),
+        ?awaitMatch([rooms], running()),
+        ?awaitMatch([_, _ | _], lists:sort(ets:tab2list(?MODULE)))
+    end)).
+
 %% On a node
+
+start_once(room) ->
+    ct_plant:start_link({continue, fun() -> ets:insert(?MODULE, {room}), exit(normal) end}).
+
+start_once(task, _Context) ->
+    {ok, proc_lib:spawn_link(fun() -> ets:insert(?MODULE, {task}) end)}.
 
 start_room(_) -> ct_plant:start_link({via, quorate_tree, "room:hall"}, 0).
 
