@@ -11,6 +11,8 @@
 %% At the first boot of a cluster there is no majority yet, so {@link quorate:ensure_sandbox/3}
 %% returns `no_quorum'. This child returns at once, and repeats the call until it succeeds. Then it
 %% exits. Meanwhile health notes `boot_starts_failing'. Every node may have the same child.
+%%
+%% With `id' it also calls {@link quorate:retry_sandbox/1} if a new sandbox has failed five starts.
 -module(quorate_ensure).
 
 -export([child_spec/1, child_spec/2, start_link/2]).
@@ -54,6 +56,7 @@ attempt(Name, Call, Pause, Logged) ->
             ok = quorate_boot_failures:put(Name, Kind),
             _ = lists:member(Kind, Logged) orelse log(Name, Reason),
             timer:sleep(Pause),
+            ok = retry_if_failed(Call, Reason),
             attempt(Name, Call, min(2 * Pause, ?PAUSE_MAX_MS), lists:usort([Kind | Logged]))
     end.
 
@@ -70,6 +73,29 @@ outcome({Module, Function, Arguments}) ->
     catch
         Class:Reason:Stack -> {error, {exception, Class, Reason, Stack}}
     end.
+
+%% A new sandbox has failed after five starts, and ensure_sandbox doesn't start it again. One that
+%% has run before isn't `failed', and keeps its backoff.
+-spec retry_if_failed({module(), atom(), [term()]}, Reason :: term()) -> ok.
+retry_if_failed({_, ensure_sandbox, [Id | _]}, {start_failed, _}) ->
+    _ = case quorate:sandbox(Id) of
+            {ok, #{status := {failed, Why}}} ->
+                needs_a_decision(Why) orelse quorate:retry_sandbox(Id);
+            _ ->
+                ok
+        end,
+    ok;
+retry_if_failed(_, _) ->
+    ok.
+
+%% A retry of these could kill a node, override a policy or a budget, start an outdated state, or
+%% give up a state that a backup still has.
+-spec needs_a_decision(Reason :: term()) -> boolean().
+needs_a_decision({quorate_halt, _}) ->
+    true;
+needs_a_decision(Reason) ->
+    lists:member(Reason, [quarantined, state_lost, state_in_doubt, entry_lost, importing,
+                          ended_in_deployment]).
 
 %% An atom, such as `no_quorum', is a state of the cluster that is usual at a boot.
 log(Name, Reason) ->

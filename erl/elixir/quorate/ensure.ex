@@ -11,6 +11,8 @@ defmodule Quorate.Ensure do
   At the first boot of a cluster there is no majority yet, so `Quorate.ensure_sandbox/3` returns
   `{:error, :no_quorum}`. This child returns at once, and repeats the call until it succeeds. Then it
   exits. Meanwhile health notes `boot_starts_failing`. Every node may have the same child.
+
+  With `:id` it also retries a new sandbox that has failed five starts.
   """
 
   @doc """

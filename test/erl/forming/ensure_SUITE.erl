@@ -12,7 +12,7 @@ suite() -> [{timetrap, {seconds, 120}}].
 
 all() ->
     [the_first_boot_of_a_cluster, a_failing_start_is_noted, a_note_in_local_mode,
-     a_child_that_finishes_runs_once].
+     a_child_that_finishes_runs_once, a_failed_sandbox_is_retried].
 
 init_per_testcase(_, Config) -> [{context, quorate_ct:start(ensure)} | Config].
 
@@ -69,7 +69,29 @@ a_child_that_finishes_runs_once(Config) ->
         ?awaitMatch([_, _ | _], lists:sort(ets:tab2list(?MODULE)))
     end)).
 
+%% Five failed starts take two seconds, which a database can be absent for at a first boot.
+a_failed_sandbox_is_retried(Config) ->
+    on(ct_nodes:start(?config(context, Config), "a", []), fun is_retried/0).
+
+is_retried() ->
+    ?MODULE = ets:new(?MODULE, [named_table, public, duplicate_bag]),
+    Start = fun(Id) -> {?MODULE, start_failing, [Id]} end,
+    ?awaitMatch({error, {start_failed, {quorate_halt, _}}},
+                quorate:ensure_sandbox(halted, Start(halted))),
+    ok = boot([quorate_ensure:child_spec(#{id => Id, child => Start(Id)})
+               || Id <- [halted, mailer]]),
+    ?awaitMatch({ok, 0}, quorate:call(mailer, get)),
+    ?assertEqual([{halted}], ets:lookup(?MODULE, halted)).
+
 %% On a node
+
+start_failing(Id, _Context) ->
+    true = ets:insert(?MODULE, {Id}),
+    case {Id, length(ets:lookup(?MODULE, Id))} of
+        {halted, _} -> {error, {quorate_halt, planted}};
+        {mailer, Starts} when Starts =< 5 -> {error, econnrefused};
+        {mailer, _} -> ct_plant:start_link(0)
+    end.
 
 start_once(room) ->
     ct_plant:start_link({continue, fun() -> ets:insert(?MODULE, {room}), exit(normal) end}).
