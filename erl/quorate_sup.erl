@@ -58,6 +58,7 @@ start_member(Settings) ->
                           quorate_variables:ignored(Settings, Own, os:env())),
             ok = check_adopt_after(member_setting(adopt_after, Settings)),
             ok = check_settings_apply(Own, setting(settings, Settings, #{})),
+            ok = check_epmd(Own, net_kernel:epmd_module()),
             start_checked(Config);
         {error, Text} ->
             {error, Text}
@@ -418,6 +419,20 @@ start_checked(Config) ->
         {error, Reason} ->
             {error, Reason}
     end.
+
+%% With -erl_epmd_port a node starts without epmd, and takes its own port for that of its member.
+-spec check_epmd(quorate_app_settings:member() | none, module()) -> ok.
+check_epmd(#{name := Name}, erl_epmd) ->
+    case [erl_epmd:names(Loopback) || Loopback <- [{127, 0, 0, 1}, {0, 0, 0, 0, 0, 0, 0, 1}]] of
+        [{error, _}, {error, _}] ->
+            logger:warning("quorate: epmd is not running, so this node can't find its member ~ts, "
+                           "which has a port of its own; start epmd, or replace -erl_epmd_port "
+                           "with -epmd_module quorate_epmd (docs/operations/hosts.md)", [Name]);
+        _ ->
+            ok
+    end;
+check_epmd(_, _) ->
+    ok.
 
 prepare_dir(#{own := #{data_dir := Dir, name := Name}}) -> quorate_data_dir:prepare(Dir, Name);
 prepare_dir(#{own := none}) -> ok.

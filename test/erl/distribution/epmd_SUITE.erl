@@ -28,7 +28,7 @@ all() ->
 groups() ->
     Nodes = [without_epmd, short_names, ipv6, nodes_that_dial_each_other],
     [{table, [], [texts_are_read, the_table_is_filled, wrong_entries_are_left_out,
-                  an_own_member_is_found]},
+                  an_own_member_is_found, one_port_for_all_nodes_is_reported]},
      {otp25, [], Nodes},
      {otp27, [], Nodes},
      {otp29, [], Nodes},
@@ -151,6 +151,22 @@ an_own_member_is_found(Config) ->
     Member = 'quorate-owner@127.0.0.1',
     ?assertEqual(pong, quorate_ct:call(Node, net_adm, ping, [Member])),
     serves(Node, Member).
+
+%% With -erl_epmd_port, the node would take its own port for that of its member.
+one_port_for_all_nodes_is_reported(Config) ->
+    #{work := Work} = Context = ?config(context, Config),
+    [Port] = quorate_ct:free_ports(1),
+    Node = quorate_ct:node(Context, "fixed", #{env => [{"ERL_EPMD_PORT", "1"}],
+                                               args => ["-erl_epmd_port", integer_to_list(Port)]}),
+    Settings = [{data_dir, filename:join(Work, "fixed")}, {daemon_path, program()},
+                {bootstrap_wait, 60000}],
+    quorate_ct:on(Node, fun() ->
+        ok = ct_trees:follow_log(),
+        ok = application:load(quorate),
+        ok = application:set_env([{quorate, Settings}]),
+        {ok, _} = application:ensure_all_started(quorate),
+        ct_trees:await_log("-epmd_module quorate_epmd")
+    end).
 
 %% Nodes
 
