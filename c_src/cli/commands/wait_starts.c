@@ -216,6 +216,14 @@ static void print_warnings(struct buf *line, struct bytes report)
             line, report,
             "; to try that code, run the command there, or use --worker");
     }
+    TERM_FOREACH (release, term_get(report, "undeployed")) {
+        cells_fill(line, report, "warning: {worker} gets no sandboxes of ");
+        print_line(line, release,
+                   "{app}, because its release ({vsn}) is neither current nor "
+                   "being deployed. To use that release, run `quorate deploy "
+                   "start {app}` before you stop the last node with the "
+                   "current one; `quorate deploy list` shows both");
+    }
     TERM_FOREACH (other, term_get(review, "failing_elsewhere")) {
         print_line(line, other,
                    "warning: {worker} has other code, which fails to start "

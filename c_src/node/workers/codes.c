@@ -10,6 +10,7 @@
 #include "etf/match.h"
 #include "node/scheduling/scheduling.h"
 #include "node/workers/internal.h"
+#include "registry/releases.h"
 
 enum {
     CODE_MS = 30000,
@@ -177,6 +178,29 @@ static bool may_get_more(const struct registry *registry,
 
 /* --- The call ------------------------------------------------------------- */
 
+/* Lists the worker's releases that are neither current nor being deployed. */
+static void put_undeployed(const struct registry *registry,
+                           const struct worker *worker, struct term_list list)
+{
+    struct cursor offer = cursor_of(worker->releases);
+    struct release release;
+    struct bytes name;
+
+    while (release_offer_next(&offer, &name, &release)) {
+        const struct app *app = releases_app(registry, name);
+        const struct deployment *open = releases_open(registry, name);
+
+        if (app != NULL && !release_is(&release.id, &app->current.id) &&
+            (open == NULL || !release_is(&release.id, &open->to))) {
+            struct term_map map = term_map_begin(term_list_add(&list));
+
+            pair_binary(&map, "app", name);
+            pair_string(&map, "vsn", release.id.vsn);
+        }
+    }
+    term_list_end(&list);
+}
+
 static void report(struct node *node, struct request *request,
                    const struct survey *survey)
 {
@@ -202,6 +226,7 @@ static void report(struct node *node, struct request *request,
         pair_u64(&map, "sandboxes", worker->sandbox_count);
         pair_bool(&map, "arriving", may_get_more(registry, worker));
         put_starting(registry, same, &map);
+        put_undeployed(registry, worker, pair_list(&map, "undeployed"));
         put_plan(node, worker, same, pair_map(&map, "samples"));
     }
     request_finish(node, request);

@@ -1,6 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% Verdicts that must not drop writes or promote: trouble with PostgreSQL, and a few crash loops.
-%% Also the rollback that strands trees. The cases mostly wait, so they run in parallel.
+%% Also the warnings of a forgotten deployment, and of a rollback that strands trees.
+%% The cases mostly wait, so they run in parallel.
 -module(release_verdicts_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
@@ -18,7 +19,8 @@ suite() -> [{timetrap, {minutes, 3}}].
 all() -> [{group, short}, {group, long}].
 
 groups() ->
-    [{short, [parallel], [a_table_lock_drops_no_writes, two_crash_loops_pause]},
+    [{short, [parallel], [a_table_lock_drops_no_writes, two_crash_loops_pause,
+                          a_forgotten_deployment_warns]},
      {long, [parallel], [a_cut_to_the_new_node_drops_no_writes, a_hung_write_drops_no_writes,
                          a_new_leader_knows_of_the_trouble, states_that_cannot_be_saved_roll_back,
                          a_rollback_to_a_lower_vsn_warns]}].
@@ -26,6 +28,7 @@ groups() ->
 init_per_testcase(Case, Config) ->
     Store = case Case of
                 two_crash_loops_pause -> disk;
+                a_forgotten_deployment_warns -> disk;
                 a_rollback_to_a_lower_vsn_warns -> disk;
                 _ -> postgres
             end,
@@ -136,7 +139,7 @@ verdict(Node) ->
 %% Trees
 
 two_crash_loops_pause(Config) ->
-    {Site, Old} = with_rooms(Config, "-vsn(1).", "N < 3"),
+    {Site, Old, _} = with_rooms(Config, "-vsn(1).", "N < 3"),
     {Code, Text} = cli(Site, Old, ["deploy", "start", "shop", "--blue-green", "--auto-promote",
                                    "--min-healthy-time", "5s", "--wait", "--timeout", "90s"]),
     ?assertMatch({2, {match, _}}, {Code, re:run(Text, "crash_loops: 2 of 5")}, Text),
@@ -144,12 +147,24 @@ two_crash_loops_pause(Config) ->
     ?assertEqual(nomatch, re:run(Undone, "strands")).
 
 a_rollback_to_a_lower_vsn_warns(Config) ->
-    {Site, Old} = with_rooms(Config, "-vsn(2).", "false"),
+    {Site, Old, _} = with_rooms(Config, "-vsn(2).", "false"),
     {0, _} = cli(Site, Old, ["deploy", "start", "shop", "--blue-green", "--min-healthy-time", "5s",
                              "--wait", "--timeout", "90s"]),
     {Code, Text} = cli(Site, Old, ["deploy", "rollback", "shop", "--wait"]),
     ?assertMatch({0, {match, _}}, {Code, re:run(Text, "warning: this rollback strands")}, Text),
     ?awaitMatch([_ | _], ct_site:details(Site, Old, sandboxes_unplaced)).
+
+a_forgotten_deployment_warns(Config) ->
+    {Site, Old, New} = with_rooms(Config, "-vsn(1).", "false"),
+    Warns = fun(Node) ->
+        {Code, Text} = ct_site:gate(Site, Node, "starts", 50),
+        ?assertEqual(0, Code, Text),
+        re:run(Text, "warning: .* `quorate deploy start shop`") =/= nomatch
+    end,
+    ?assert(Warns(New)),
+    ?assertNot(Warns(Old)),
+    {0, _} = cli(Site, Old, ["deploy", "start", "shop", "--blue-green"]),
+    ?assertNot(Warns(New)).
 
 %% Five rooms, whose states are 1 to 5. Under the new release, those for which `Crashes' holds crash
 %% twice a second.
@@ -166,7 +181,7 @@ with_rooms(Config, NewVsn, Crashes) ->
                              [Old]),
     true = ct_nodes:await_one([Old, New]),
     true = on(Old, fun() -> ct_releases:await_offers(2) end),
-    {Site, Old}.
+    {Site, Old, New}.
 
 release(#{context := #{work := Work}}, Vsn, Attribute, Crashes) ->
     File = filename:join([Work, Vsn, "room.erl"]),
