@@ -101,10 +101,11 @@
         "the member has applied all committed entries, and no takeover is "    \
         "pending; `replicas`: it has applied them, and all states are fully "  \
         "replicated; `tolerance`: also, one more node can stop, which takes "  \
-        "three voters, a working database, valid certificates of the nodes, "  \
-        "and no cordon on a worker that would be needed; `starts`: it has "    \
-        "applied them, and saved states start under the code "                 \
-        "of its node ([deploying](../start/deploying.md#deploying-new-code))") \
+        "three voters, a working database, no expired certificate of an "      \
+        "Erlang node, and no cordon on a worker that would be needed; "        \
+        "`starts`: it has applied them, and saved states start under the "     \
+        "code of its node "                                                    \
+        "([deploying](../start/deploying.md#deploying-new-code))")             \
     OPTION(WORKER, worker, 0, TEXT, "NODE", NULL, 0,                           \
            "the node that was just deployed",                                  \
            "`wait --for starts`: the node that was just deployed; by default " \
