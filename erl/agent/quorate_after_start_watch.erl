@@ -10,8 +10,8 @@
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 
 %% The stamp of the last message that a server was seen to take, and how many more are its own.
--type watched() :: #{pid() => {quorate_tree_hook:stamp(), Left :: integer(),
-                               HasBegun :: boolean()}}.
+-type watch() :: {quorate_tree_hook:stamp(), Left :: integer(), HasBegun :: boolean()}.
+-type watched() :: #{pid() => {SinceMs :: integer(), watch()}}.
 
 %% Several looks fit into the time for which a review waits for early crashes.
 -define(LOOK_MS, 500).
@@ -32,14 +32,14 @@ handle_call(_, _, Watched) -> {reply, {error, unknown}, Watched}.
           {noreply, watched()}.
 handle_cast({released, Pid, Count, Stamp}, Watched) ->
     _ = map_size(Watched) =:= 0 andalso erlang:send_after(?LOOK_MS, self(), look),
-    {noreply, Watched#{Pid => {Stamp, Count, false}}}.
+    {noreply, Watched#{Pid => {quorate_deadline:now_ms(), {Stamp, Count, false}}}}.
 
 -spec handle_info(term(), watched()) -> {noreply, watched()}.
 handle_info(look, Before) ->
     Watched = maps:filtermap(fun look/2, Before),
-    Ids = [Id || {Pid, {_, _, true}} <- maps:to_list(Watched),
-                 {ok, Id} <- [quorate_tree_names:tree_of(Pid)]],
-    ok = quorate_start_failures:put_in_after_start(Ids),
+    Trees = [{Since, Id} || {Pid, {Since, {_, _, true}}} <- maps:to_list(Watched),
+                            {ok, Id} <- [quorate_tree_names:tree_of(Pid)]],
+    ok = quorate_start_failures:put_in_after_start(Trees),
     _ = map_size(Watched) > 0 andalso erlang:send_after(?LOOK_MS, self(), look),
     {noreply, Watched};
 handle_info(_, Watched) ->
@@ -47,7 +47,13 @@ handle_info(_, Watched) ->
 
 %% Internals
 
-look(Pid, Watch) ->
+look(Pid, {Since, Before}) ->
+    case next(Pid, Before) of
+        {true, Watch} -> {true, {Since, Watch}};
+        false -> false
+    end.
+
+next(Pid, Watch) ->
     case quorate_tree_hook:stamps(Pid) of
         none -> false;
         Stamps -> next(quorate_tree_hook:stamp(Stamps), quorate_tree_hook:handling(Stamps), Watch)

@@ -49,13 +49,16 @@ expect_crashes() ->
 may_still_crash() -> quorate_deadline:left(ets:lookup_element(?FACTS, settled, 2)) > 0.
 
 %% @doc Takes the trees that have yet to finish a message of `after_start'.
--spec put_in_after_start([quorate:id()]) -> ok.
-put_in_after_start(Ids) ->
-    true = ets:insert(?FACTS, {in_after_start, lists:sublist(Ids, ?EXAMPLES)}),
+-spec put_in_after_start([{SinceMs :: integer(), quorate:id()}]) -> ok.
+put_in_after_start(Trees) ->
+    true = ets:insert(?FACTS, {in_after_start, lists:sublist(lists:sort(Trees), ?EXAMPLES)}),
     ok.
 
--spec in_after_start() -> [quorate:id()].
-in_after_start() -> [Id || {_, Ids} <- ets:lookup(?FACTS, in_after_start), Id <- Ids].
+%% @doc Returns the ones that have been at it the longest.
+-spec in_after_start() -> [{ForMs :: integer(), quorate:id()}].
+in_after_start() ->
+    [{quorate_deadline:now_ms() - Since, Id}
+     || {_, Trees} <- ets:lookup(?FACTS, in_after_start), {Since, Id} <- Trees].
 
 %% @doc Takes from a review the workers that have this code, and whether newer states count here.
 -spec put_review({[node()], CountsNewer :: boolean()} | none) -> ok.

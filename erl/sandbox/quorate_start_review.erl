@@ -50,7 +50,7 @@ verdict() ->
           #{code := code(), rows := [quorate_start_failures:row()], loading := non_neg_integer(),
             in_load := [quorate:id()], newer := [quorate_start_failures:row()], age_ms := integer(),
             skipped := [map()], prefixes := quorate_prefixes:prefixes(),
-            in_after_start := [quorate:id()]}.
+            in_after_start := [{ForMs :: integer(), quorate:id()}]}.
 failures(Tried) ->
     AgeMs = quorate_start_failures:age_ms(), % before the waits, which differ between workers
     Code = quorate_code_identity:get(),
@@ -177,7 +177,7 @@ conclude(#{code := Code} = Own, Reports) ->
       successors => Successors,
       loading => lists:sum([Count || #{loading := Count} <- Same]),
       in_load => example([{Id, timeout} || #{in_load := Late} <- Same, Id <- Late]),
-      in_after_start => example([{Id, timeout} || #{in_after_start := Ids} <- Same, Id <- Ids]),
+      in_after_start => longest([Tree || #{in_after_start := Trees} <- Same, Tree <- Trees]),
       failed => length(Failed),
       example => example(Failed),
       is_rollback => Failed =/= [] andalso without_newer(Failed) =:= [],
@@ -224,6 +224,12 @@ compare(Same, Others) ->
 
 example([{Id, Reason} | _]) -> #{id => Id, reason => Reason};
 example([]) -> none.
+
+longest([]) ->
+    none;
+longest(Trees) ->
+    {Ms, Id} = lists:max(Trees),
+    #{id => Id, for_ms => Ms}.
 
 rows(Reports) -> [Row || #{rows := Rows} <- Reports, Row <- Rows].
 

@@ -93,13 +93,31 @@ static enum cli_exit move_samples(struct client *client,
     return code;
 }
 
+static uint64_t settle_end_ms(const struct client *client,
+                              const struct wait_starts *starts)
+{
+    return starts->sampled_ms +
+           u64_min(SETTLE_MS, client->options->timeout_ms / 3);
+}
+
+/* Takes the tree that has been in its after_start the longest. Later trees
+ * aren't awaited, since a busy worker always has some. */
+static bool is_awaited(const struct client *client,
+                       const struct wait_starts *starts, struct bytes tree)
+{
+    uint64_t last_ms = starts->sampled_ms == 0 ? starts->began_ms
+                                               : settle_end_ms(client, starts);
+
+    return term_has(tree, "id") &&
+           u64_minus(clock_now_ms(), term_get_u64(tree, "for_ms")) <= last_ms;
+}
+
 static bool is_settled(const struct client *client, struct wait_starts *starts,
                        struct bytes report)
 {
     uint64_t first = term_get_u64(report, "first_starting");
-    uint64_t patience_ms = u64_min(SETTLE_MS, client->options->timeout_ms / 3);
     bool expects_more =
-        clock_now_ms() < starts->sampled_ms + patience_ms &&
+        clock_now_ms() < settle_end_ms(client, starts) &&
         (term_get_bool(report, "arriving") ||
          term_get_u64(term_get(report, "review"), "loading") > 0);
 
@@ -177,7 +195,7 @@ enum cli_exit wait_starts_look(struct client *client,
         cells_fill(&client->why, term_get(review, "in_load"),
                    "server {id} is still loading its state under the new code, "
                    "and may hang. Stop no further node, and deploy a fix");
-    } else if (term_has(term_get(review, "in_after_start"), "id")) {
+    } else if (is_awaited(client, starts, term_get(review, "in_after_start"))) {
         cells_fill(&client->why, term_get(review, "in_after_start"),
                    "tree {id} is still handling its message of after_start, "
                    "and may hang. Stop no further node, and find out what that "
@@ -191,7 +209,7 @@ enum cli_exit wait_starts_look(struct client *client,
 
 void wait_starts_init(struct wait_starts *starts)
 {
-    *starts = (struct wait_starts){.tried = 0};
+    *starts = (struct wait_starts){.began_ms = clock_now_ms()};
     buf_init(&starts->report, REPORT_SIZE_MAX);
 }
 

@@ -10,6 +10,7 @@
 struct wait_starts {
     struct buf report;   /* the last one that all workers have contributed to */
     uint64_t tried;      /* samples */
+    uint64_t began_ms;   /* of the command */
     uint64_t sampled_ms; /* when the samples had moved; 0: not yet */
     uint64_t failing_ms; /* since when failures are seen; 0: there are none */
     uint64_t last_epoch; /* later starts aren't awaited, as they never end */

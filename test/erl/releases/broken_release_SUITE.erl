@@ -24,7 +24,7 @@ all() ->
      retry_takes_all, a_crash_is_named, a_tree_is_rolled_back, a_server_is_rolled_back,
      the_rebalancer_avoids_broken_code, a_silent_worker_is_no_evidence,
      a_skipped_conversion_warns, trees_crash_after_their_start, a_prefix_is_changed,
-     after_start_hangs].
+     after_start_hangs, trees_keep_arriving].
 
 init_per_testcase(Case, Config) -> [{context, quorate_ct:start(Case)} | Config].
 
@@ -173,6 +173,16 @@ after_start_hangs(Config) ->
     Hanging = replace(Config, Slow, hanging_room, [B]),
     ok = gives_up(Config, Hanging, "tree room . is still handling its message of after_start").
 
+%% At any moment some tree is handling its message of `after_start'.
+trees_keep_arriving(Config) ->
+    [A] = cluster(Config, ["a"], connecting_room, []),
+    _ = on(A, fun() -> spawn(fun() -> keep_creating(100) end) end),
+    _ = passes(Config, A).
+
+keep_creating(Key) ->
+    _ = quorate:create_sandbox(room(Key), {room, start_link, []}, #{tree => true}),
+    receive after 100 -> keep_creating(Key + 1) end.
+
 only_idle_servers_fail(Config) ->
     [A, B] = cluster(Config, ["a", "b"], [{settings, #{rebalance => none}}]),
     Broken = replace(Config, A, broken_cart, [B]),
@@ -284,6 +294,7 @@ modules(new_cart) -> [room(1, "{ok, N}"), cart(2, "N")];
 modules(broken) -> [room(2, "error(N)"), cart(2, "error(N)")];
 modules(broken_room) -> [room(2, "error(N)"), cart(1, "N")];
 modules(crashing_room) -> [resuming_room("error(N)"), cart(1, "N")];
+modules(connecting_room) -> [resuming_room("timer:sleep(400)"), cart(1, "N")];
 modules(slow_room) -> [resuming_room("timer:sleep(3000)"), cart(1, "N")];
 modules(hanging_room) -> [resuming_room("timer:sleep(infinity)"), cart(1, "N")];
 modules(broken_cart) -> [room(1, "{ok, N}"), cart(2, "error(N)")];
