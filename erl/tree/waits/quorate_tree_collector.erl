@@ -119,6 +119,7 @@ await_events() ->
 %% @doc Begins quorate_tree_muting for the tree that the calling wrapper is about to start.
 -spec mute(quorate_tree_muting:plan()) -> ok.
 mute(Plan) ->
+    ok = quorate_tree_muting:load_code(),
     _ = start_and_ask({mute, Plan}),
     ok.
 

@@ -11,6 +11,7 @@
 %% nothing is hidden after a failed start.
 -module(quorate_tree_muting).
 
+-export([load_code/0]).
 -export([new/0, start/3, event/3, timeout/2, finish/2]).
 -export([unmute/0, hints/0]).
 
@@ -29,6 +30,20 @@
 -define(KEY, '$quorate_tree_muting').
 -define(UNKNOWN, '$quorate_tree_unknown_registry').
 -define(HIDDEN_MS, 20000).
+
+%% In the wrapper
+
+%% @doc Loads the code that hiding a server runs, since broadcasts would get through while it loads.
+%% A `Registry' with duplicate keys is recognized by an exception.
+-spec load_code() -> ok.
+load_code() ->
+    Exceptions = case erlang:module_loaded('Elixir.Registry') of
+                     true -> ['Elixir.ArgumentError'];
+                     false -> []
+                 end,
+    lists:foreach(fun code:ensure_loaded/1,
+                  [quorate_tree_subscriptions, quorate_tree_runtime, quorate_tree_otp
+                   | Exceptions]).
 
 %% In the collector
 

@@ -17,7 +17,7 @@
 cases() ->
     [topics_wait_for_the_restore, groups_wait_for_the_restore, siblings_find_a_group,
      a_slow_init_gets_no_broadcasts, an_init_that_needs_its_subscription,
-     an_init_that_waits_forever,
+     an_init_that_waits_forever, hiding_a_subscriber_loads_no_code,
      an_unlinked_task_of_init, work_outlasts_a_normal_exit, lost_handlers_are_set_aside].
 
 init_per_testcase(_, Config) ->
@@ -56,6 +56,27 @@ a_slow_init_gets_no_broadcasts(Config) -> on_node(Config, fun() ->
          ?assertEqual(1, state([])),
          ?assertEqual(Values, lists:sort(Subscribed()))
      end || Registry <- [topics, parted], Values <- [[nil], [nil, nil], [a, b]]]
+end).
+
+%% Broadcasts would get through meanwhile. A node that has just started has loaded few modules.
+hiding_a_subscriber_loads_no_code(Config) -> on_node(Config, fun() ->
+    Test = self(),
+    Init = fun() ->
+                   ok = quorate_tree_collector:await_events(),
+                   Before = erlang:loaded(),
+                   {ok, _} = ?REGISTRY:register(topics, prices, nil),
+                   ok = quorate_tree_collector:await_events(),
+                   Test ! {loaded, erlang:loaded() -- Before},
+                   0
+           end,
+    create(server(root, Init), ?DURABLE),
+    {ok, 1} = saved([], add),
+    receive {loaded, _} -> ok end,
+    true = ct_trees:sleep(),
+    Late = [quorate_tree_subscriptions, 'Elixir.ArgumentError'],
+    _ = [{code:delete(Module), code:purge(Module)} || Module <- Late],
+    {ok, 1} = saved([], get),
+    receive {loaded, Loaded} -> ?assertEqual(Late, Late -- Loaded) end
 end).
 
 an_init_that_needs_its_subscription(Config) -> await_broadcast_in_init(0, Config).
