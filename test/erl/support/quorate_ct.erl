@@ -408,9 +408,14 @@ kill_node(_, #{peer := Peer, os_pid := OsPid}) ->
 call(Peer, M, F, A) ->
     call(Peer, M, F, A, ?CALL_MS).
 
+%% `peer:call' returns `badarg' if an exit signal with a pair as its reason kills the process, as
+%% the crash of a linked one does. A case that ignores the result would pass.
 -spec call(peer(), module(), atom(), [term()], timeout()) -> term().
 call(#{peer := Peer}, M, F, A, Timeout) ->
-    peer:call(Peer, M, F, A, Timeout).
+    case peer:call(Peer, M, F, A, Timeout) of
+        badarg -> error({killed_by_exit_signal, {M, F, length(A)}});
+        Result -> Result
+    end.
 
 %% Runs a function on a node, in a process of its own.
 -spec on(peer(), fun(() -> Result)) -> Result.
