@@ -340,10 +340,14 @@ int apply_load(struct apply *apply)
                               evicted_bucket_of(entry.id), BUCKET_UNCHECKED);
     }
     apply_emit_key(apply, EVENT_LOADED, entry.id, NULL);
-    /* Only an outdated entry, after a loss, names a set that is gone. */
+    /* Only an outdated entry, after a loss, names a set that is gone. A state
+     * in the database needs no set to be found. */
     set = evicted_set(registry, entry.set);
     if (set == NULL) {
-        return apply_recover_loaded(apply, true, apply->index);
+        return entry.store == ENTRIES_DATABASE &&
+                       apply_has_version(apply, COMMAND_VERSION_8)
+                   ? 0
+                   : apply_recover_loaded(apply, true, apply->index);
     }
     return set->recovered == 0
                ? 0

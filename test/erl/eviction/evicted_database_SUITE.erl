@@ -20,7 +20,8 @@ suite() -> [{timetrap, {seconds, 120 + count() div 100}}].
 %% The last case ends the database.
 all() ->
     [a_listing_is_printed_in_parts, a_shorter_listing_fails, no_call_waits_for_the_scan,
-     a_repeated_page_writes_its_rows, a_long_outage_is_reported, the_database_is_given_up].
+     a_repeated_page_writes_its_rows, an_earlier_entry_keeps_its_state, a_long_outage_is_reported,
+     the_database_is_given_up].
 
 init_per_suite(Given) ->
     Context = quorate_ct:with_postgres(quorate_ct:start(evicted_database)),
@@ -105,6 +106,31 @@ a_repeated_page_writes_its_rows(Shared) ->
     ?assertEqual(<<"0">>, sql(Config, Rows)),
     ok = import(Page, Config),
     ?assertEqual(<<"1">>, sql(Config, Rows)),
+    kill(Config).
+
+%% The only evicted sandbox is loaded after the backup of the database, which ends its set.
+an_earlier_entry_keeps_its_state(Shared) ->
+    Args = ["--postgres-hold=false" | keep(0)],
+    Config = [{members, quorate_ct:members(?config(context, Shared), ["s1"], Args)} | Shared],
+    N = 2 * count(),
+    begin_restore(Config),
+    ok = import([{N, term(N)}], Config),
+    ok = manager(end_restore, #{run => 1, sandboxes => 1}, Config),
+    await_loaded(0, Config),
+    sql(Config, ["CREATE TABLE earlier AS SELECT * FROM quorate.evicted WHERE ", where(id(N))]),
+    [ok = ask(quorate, Change, [id(N)], Config) || Change <- [pin, unpin]],
+    await_loaded(0, Config),
+    Own = "key IN (SELECT key FROM earlier)",
+    ct_postgres:await_sql(Config, 1, ["clusters WHERE beat > 3 AND ", Own]),
+    sql(Config, ["UPDATE quorate.clusters SET beat = 0 WHERE ", Own,
+                 "; DELETE FROM quorate.evicted WHERE ", Own,
+                 "; INSERT INTO quorate.evicted TABLE earlier"]),
+    _ = await_status(Config, suspect),
+    _ = json(Config, ["store", "accept"]),
+    _ = await_status(Config, ready),
+    ok = ask(quorate, pin, [id(N)], Config),
+    ?assertMatch({ok, #{status := sleeping}}, ask(quorate, sandbox, [id(N)], Config)),
+    has_states([N], Config),
     kill(Config).
 
 a_long_outage_is_reported(Config) ->
