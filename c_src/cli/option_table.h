@@ -113,8 +113,8 @@
     OPTION(ALL, all, 0, FLAG, NULL, NULL, 0,                                   \
            "all failed sandboxes that are safe to retry",                      \
            "`sandbox retry`: all failed sandboxes. It skips and lists those "  \
-           "that are quarantined, stopped by a policy or a budget, or have "   \
-           "lost their state or entry")                                        \
+           "that are quarantined, stopped by a policy or a budget, or whose "  \
+           "state or entry is lost or in doubt")                               \
     OPTION(HOLD, hold, 0, FLAG, NULL, NULL, 0,                                 \
            "hold the version, to allow a rollback",                            \
            "`cluster version`: hold the version, to allow a "                  \

@@ -38,12 +38,13 @@ static struct bytes failure_of(struct bytes sandbox)
     return term_untag(term_get(sandbox, "status"), "failed");
 }
 
-/* A retry of these could kill a node, override a policy or a budget, or give up
- * a state that a backup still has. */
+/* A retry of these could kill a node, override a policy or a budget, start an
+ * outdated state, or give up a state that a backup still has. */
 static bool needs_a_decision(struct bytes reason)
 {
     return term_is(reason, "quarantined") || term_is(reason, "state_lost") ||
-           term_is(reason, "entry_lost") || term_is(reason, "importing") ||
+           term_is(reason, "state_in_doubt") || term_is(reason, "entry_lost") ||
+           term_is(reason, "importing") ||
            term_untag(reason, "quorate_halt").size > 0;
 }
 

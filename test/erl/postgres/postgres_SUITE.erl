@@ -547,6 +547,7 @@ adoption(Config) ->
     ?assertEqual(maps:remove(<<"duration_ms">>, ct_json:decode(Report)),
                  maps:remove(<<"duration_ms">>, ct_json:decode(Again))),
     ?assertMatch({ok, #{status := sleeping}}, ask(Next, quorate, sandbox, [<<"asleep">>])),
+    _ = ct_backup:run(Context, target(Next), ["sandbox", "retry", "--all"]),
     ?assertMatch({ok, #{status := {failed, state_in_doubt}}},
                  ask(Next, quorate, sandbox, [<<"leaving">>])),
     ?assertMatch([_], ask(Next, security, revoked, [])),
