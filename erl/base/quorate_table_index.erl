@@ -9,7 +9,7 @@
 -module(quorate_table_index).
 -behaviour(gen_server).
 
--export([start_link/0, owned/1, add/2]).
+-export([start_link/0, owned/1, owned_by_each/1, add/2]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2, terminate/2]).
 -export([is_owner/1]).
 
@@ -24,9 +24,13 @@
 start_link() -> gen_server:start_link({local, ?MODULE}, ?MODULE, [], []).
 
 -spec owned(pid()) -> [ets:tid()].
-owned(Pid) ->
-    [Id || Table <- candidates(Pid), ets:info(Table, owner) =:= Pid, Id <- [ets:info(Table, id)],
-           Id =/= undefined].
+owned(Pid) -> hd(owned_by_each([Pid])).
+
+%% @doc Checks only once that the index is current.
+-spec owned_by_each([pid()]) -> [[ets:tid()]].
+owned_by_each(Pids) ->
+    [[Id || Table <- Tables, ets:info(Table, owner) =:= Pid, Id <- [ets:info(Table, id)],
+            Id =/= undefined] || {Pid, Tables} <- candidates(Pids)].
 
 %% @doc Returns whether a process owns a table, as of the last call of {@link owned/1} or later.
 %% Checking that the index is current is too slow to repeat for many processes.
@@ -78,13 +82,17 @@ terminate(_, _) -> untrace().
 
 %% Internals: in callers
 
-candidates(Pid) ->
+candidates(Pids) ->
     try is_current() orelse gen_server:call(?MODULE, catch_up, ?ANSWER_MS) of
-        true -> under(Pid, {Pid, 0});
-        false -> ets:all()
+        true -> [{Pid, under(Pid, {Pid, 0})} || Pid <- Pids];
+        false -> with_all_tables(Pids)
     catch
-        _:_ -> ets:all() % Quorate doesn't run in this virtual machine
+        _:_ -> with_all_tables(Pids) % Quorate doesn't run in this virtual machine
     end.
+
+with_all_tables(Pids) ->
+    All = ets:all(),
+    [{Pid, All} || Pid <- Pids].
 
 is_current() -> quorate_index_probe:is_intact(tables) andalso has_followed_all().
 

@@ -431,10 +431,12 @@ dictionary() ->
 
 owned(Wrapper) ->
     case is_root() of
-        true -> [Table || Table <- quorate_table_index:owned(Wrapper),
-                          ets:info(Table, protection) =:= public];
-        false -> []
-    end ++ quorate_table_index:owned(self()).
+        true ->
+            [OfWrapper, Own] = quorate_table_index:owned_by_each([Wrapper, self()]),
+            [Table || Table <- OfWrapper, ets:info(Table, protection) =:= public] ++ Own;
+        false ->
+            quorate_table_index:owned(self())
+    end.
 
 tables() ->
     #own{wrapper = Wrapper, tables = Known} = Own = get(?KEY),
