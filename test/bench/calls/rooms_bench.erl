@@ -62,26 +62,18 @@ part("idle", Kind, Rooms) ->
                                                       {8, saved, Base}]]),
     Where = [" in BASE_EBIN" || os:getenv("BASE_EBIN") =/= false],
     row(["bytes of an idle room, over save_calls" | Where], [Ours], [Theirs]);
+%% All rounds of a cluster share its leader, its placement and its position in the pair. So the
+%% releases then change places, in new clusters.
 part("release", Kind, Rooms) ->
     Count = min(Rooms, 600),
-    Clusters = [#{nodes => cluster(Numbers, Ebin), database => []}
-                || {Numbers, Ebin} <- lists:zip([[18, 19, 20], [21, 22, 23]], builds())],
+    [New, Old] = builds(),
+    First = side_by_side(Kind, Count, [{[18, 19, 20], New}, {[21, 22, 23], Old}]),
+    Second = side_by_side(Kind, Count, [{[31, 32, 33], Old}, {[34, 35, 36], New}]),
     [begin
-         servers_load:run(Nodes, ?CALLERS, Count, fun(I) -> start({Kind, I}) end),
-         [servers_load:run([N], ?CALLERS, Count, fun(I) -> call({Kind, I}, look) end) || N <- Nodes]
-     end || #{nodes := Nodes} <- Clusters],
-    Calls = fun(Request) ->
-                    Op = fun(_) -> call({Kind, rand:uniform(Count)}, Request) end,
-                    fun(Cluster, _) -> cpu_us(Cluster, ?CALLERS, {ms, ms()}, Op) end
-            end,
-    Starts = fun(Cluster, Round) ->
-                     Op = fun(I) -> start({Kind, Round * Count + I}) end,
-                     cpu_us(Cluster, ?CALLERS, Count, Op)
-             end,
-    [side_by_side([Title, ", over 0.11.0"], Measure, Clusters)
-     || {Title, Measure} <- [{"a read", Calls(look)}, {"a write", Calls(move)},
-                             {"a start", Starts}]],
-    [calls_kit:stop(Nodes) || #{nodes := Nodes} <- Clusters],
+         {OfNew, OfOld} = lists:unzip([{A, B} || [A, B] <- map_get(Step, First)]
+                                      ++ [{A, B} || [B, A] <- map_get(Step, Second)]),
+         row(io_lib:format("a ~s, over 0.11.0", [Step]), OfNew, OfOld)
+     end || Step <- [read, write, start]],
     [Ours, Theirs] =
         servers_load:together([fun() -> idle_bytes(Kind, Rooms div 5, cluster([I], Ebin)) end
                                || {I, Ebin} <- lists:zip([24, 25], builds())]),
@@ -172,13 +164,27 @@ cpu_us(#{nodes := Nodes} = Cluster, Callers, Limit, Op) ->
     timer:sleep(min(300, ms() div 3)),
     1.0e6 * (keys_cluster:cpu(Cluster) - Before) / max(1, Calls).
 
-%% The speed of a shared machine changes from second to second, so both clusters work at once.
-side_by_side(Title, Measure, Clusters) ->
-    Rounds = [list_to_tuple(servers_load:together([fun() -> Measure(Cluster, Round) end
-                                                   || Cluster <- Clusters]))
-              || Round <- lists:seq(1, rounds())],
-    {Ours, Theirs} = lists:unzip(Rounds),
-    row(Title, Ours, Theirs).
+%% Returns the rounds of each step, with a time for each build. The speed of a shared machine
+%% changes from second to second, so the clusters work at once.
+side_by_side(Kind, Count, Builds) ->
+    Clusters = [#{nodes => cluster(Numbers, Ebin), database => []} || {Numbers, Ebin} <- Builds],
+    [begin
+         servers_load:run(Nodes, ?CALLERS, Count, fun(I) -> start({Kind, I}) end),
+         [servers_load:run([N], ?CALLERS, Count, fun(I) -> call({Kind, I}, look) end) || N <- Nodes]
+     end || #{nodes := Nodes} <- Clusters],
+    Calls = fun(Request) ->
+                    Op = fun(_) -> call({Kind, rand:uniform(Count)}, Request) end,
+                    fun(Cluster, _) -> cpu_us(Cluster, ?CALLERS, {ms, ms()}, Op) end
+            end,
+    Starts = fun(Cluster, Round) ->
+                     Op = fun(I) -> start({Kind, Round * Count + I}) end,
+                     cpu_us(Cluster, ?CALLERS, Count, Op)
+             end,
+    Steps = [{Step, [servers_load:together([fun() -> Measure(C, Round) end || C <- Clusters])
+                     || Round <- lists:seq(1, rounds())]}
+             || {Step, Measure} <- [{read, Calls(look)}, {write, Calls(move)}, {start, Starts}]],
+    [calls_kit:stop(Nodes) || #{nodes := Nodes} <- Clusters],
+    maps:from_list(Steps).
 
 column(Key, Rounds) -> [map_get(Key, Round) || Round <- Rounds].
 
