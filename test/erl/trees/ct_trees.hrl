@@ -2,11 +2,18 @@
 %% The callbacks of a suite whose `cases/0' run on one node in local mode, once for each release of
 %% OTP. Include this file after the suite's attributes.
 
+%% Further cases for the host's release alone. The other nodes get their modules without files.
+-ifndef(HOST_CASES).
+-define(HOST_CASES, []).
+-endif.
+
 suite() -> [{timetrap, {seconds, 60}}].
 
 all() -> [{group, Release} || {Release, _, _} <- groups()].
 
-groups() -> [{Release, [], cases()} || Release <- [otp25, otp26, otp27, otp28, otp29]].
+groups() ->
+    [{otp25, [], cases() ++ ?HOST_CASES}
+     | [{Release, [], cases()} || Release <- [otp26, otp27, otp28, otp29]]].
 
 init_per_suite(Config) -> [{context, quorate_ct:start(?MODULE)} | Config].
 

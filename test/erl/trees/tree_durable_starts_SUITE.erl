@@ -9,6 +9,7 @@
 -import(ct_plant, [server/2]).
 -import(ct_trees, [on_node/2, create/2, saved/2, state/1, barrier/0, reached/0]).
 
+-define(HOST_CASES, [hiding_a_subscriber_loads_no_code]).
 -include("ct_trees.hrl").
 
 -define(DURABLE, #{tree => #{durable => true}}).
@@ -17,7 +18,7 @@
 cases() ->
     [topics_wait_for_the_restore, groups_wait_for_the_restore, siblings_find_a_group,
      a_slow_init_gets_no_broadcasts, an_init_that_needs_its_subscription,
-     an_init_that_waits_forever, hiding_a_subscriber_loads_no_code,
+     an_init_that_waits_forever,
      an_unlinked_task_of_init, work_outlasts_a_normal_exit, lost_handlers_are_set_aside].
 
 init_per_testcase(_, Config) ->
