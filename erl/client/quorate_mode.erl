@@ -4,7 +4,7 @@
 %% starts after `net_kernel:start' (quorate_starter).
 -module(quorate_mode).
 
--export([facts/0, is_development/0, is_release/0, runs_mix/0, is_mix_prod/0]).
+-export([facts/0, is_local_or_development/0, is_release/0, runs_mix/0, is_mix_prod/0]).
 -export([choose/2, can_call/0, address/1]).
 -export([expect_name/1, await_member/1, put_obstacle/1, obstacle/0]).
 
@@ -21,7 +21,10 @@ facts() ->
     #{has_name => is_alive(), is_linux => os:type() =:= {unix, linux},
       is_development => is_development()}.
 
-%% @doc Returns whether Mix or rebar3 runs this node.
+%% @doc Returns whether this node is in local mode, or Mix or rebar3 runs it.
+-spec is_local_or_development() -> boolean().
+is_local_or_development() -> is_pid(whereis(quorate_local)) orelse is_development().
+
 -spec is_development() -> boolean().
 is_development() -> runs_mix() orelse erlang:module_loaded(rebar3) andalso not is_release().
 

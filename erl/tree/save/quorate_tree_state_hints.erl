@@ -87,7 +87,7 @@ report({Module, Reason, Evidence}, _, Host) ->
 %% A copy of the state in a table of the node looks like a database. Only in development does the
 %% trace show such a write.
 has_outside_table(Module) ->
-    IsTraced = is_pid(whereis(quorate_local)) orelse quorate_mode:is_development(),
+    IsTraced = quorate_mode:is_local_or_development(),
     quorate_tree_warnings:is_open(Module, outside_table)
         orelse quorate_tree_config:accepts(Module, outside_table)
         orelse not IsTraced andalso calls_ets(Module).

@@ -115,7 +115,7 @@ code(Module, Args) ->
 mode(none) ->
     check;
 mode(_) ->
-    case is_pid(whereis(quorate_local)) orelse quorate_mode:is_development() of
+    case quorate_mode:is_local_or_development() of
         true -> development;
         false -> cluster
     end.
