@@ -39,8 +39,7 @@ struct restore {
     uint64_t epoch;
     uint64_t copy;
     uint64_t size;      /* of the copy, by the log */
-    uint64_t kept;      /* the copy for the replaced state; 0: none yet */
-    uint64_t own_epoch; /* of that state */
+    uint64_t own_epoch; /* of the lock's state */
     struct blob *own;   /* held: the lock's state; NULL: it has none */
     struct blob *given; /* held: the copy's */
     bool is_taken;
@@ -63,6 +62,28 @@ static struct lock *lock_of(const struct node *node,
         registry_lock_at(&node->machine.registry, restore->id, restore->epoch);
 
     return lock != NULL && lock->sandbox->is_restoring ? lock : NULL;
+}
+
+/* Returns the copy for the state that this restore replaces, or NULL. An
+ * earlier leader may have added it without writing that state. The number of a
+ * copy is at least the index of its entry, which follows that of the epoch. */
+static const struct copy *kept_copy(const struct node *node,
+                                    const struct restore *restore)
+{
+    const struct list *copies = &node->machine.registry.copies;
+
+    for (struct list *link = copies->prev; link != copies; link = link->prev) {
+        const struct copy *copy = LIST_ENTRY(link, struct copy, link);
+
+        if (copy->number <= restore->epoch) {
+            break;
+        }
+        if (bytes_equal(copy->id, restore->id) &&
+            term_get_u64(copy->about, "lock_epoch") == restore->epoch) {
+            return copy;
+        }
+    }
+    return NULL;
 }
 
 static void end_step(struct node *node, struct restore *restore, int rv,
@@ -124,7 +145,7 @@ static enum step decide(struct restore *restore, const struct sandbox *sandbox,
         bytes_equal(blob_bytes(restore->own), blob_bytes(restore->given))) {
         return END;
     }
-    return restore->kept == 0 ? KEEP : WRITE_KEPT;
+    return KEEP;
 }
 
 static void stored(struct node *node, struct states_task *task,
@@ -158,9 +179,6 @@ static void applied(struct node *node, void *arg,
     if (node->locks->is_closed) {
         return; /* it is freed */
     }
-    if (rv == 0 && restore->step == KEEP) {
-        restore->kept = result->epoch;
-    }
     end_step(node, restore, rv, restore->step == KEEP ? WRITE_KEPT : DONE);
 }
 
@@ -189,12 +207,10 @@ static int start_operation(struct node *node, struct restore *restore,
 
 static int write_kept(struct node *node, struct restore *restore)
 {
-    const struct copy *kept =
-        registry_copy(&node->machine.registry, restore->kept);
+    const struct copy *kept = kept_copy(node, restore);
 
     if (kept == NULL) {
-        restore->kept = 0; /* it was discarded */
-        return ERR_NOT_FOUND;
+        return ERR_NOT_FOUND; /* it was discarded */
     }
     return start_operation(node, restore, registry_key_of_copy(kept),
                            kept->number, restore->own);
@@ -226,10 +242,15 @@ static int keep(struct node *node, struct restore *restore,
     struct term_map map;
     struct buf about;
 
+    if (kept_copy(node, restore) != NULL) {
+        end_step(node, restore, 0, WRITE_KEPT);
+        return 0;
+    }
     buf_init(&about, TERM_SIZE_MAX);
     map = term_map_begin(&about);
     pair_atom(&map, "decision", "replaced");
     pair_u64(&map, "replaced_by", copy->number);
+    pair_u64(&map, "lock_epoch", restore->epoch);
     command.copy.about = buf_bytes(&about);
     command.replica_count =
         (uint8_t)sandboxes_choose_replicas(node, &asked, command.replicas);

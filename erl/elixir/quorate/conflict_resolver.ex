@@ -56,8 +56,9 @@ defmodule Quorate.ConflictResolver do
     * `:about` - for a duplicate, a map with `worker`, `policy`, `owner_epoch` and `decision`, plus
       `why` if there is no state (`:no_checkpoint`, `:not_running`, `:checkpoint_failed`,
       `:checkpoint_timeout`). For a state that a copy replaced, `worker`, `decision: :replaced` and
-      `replaced_by`, plus `backup` after a sandbox restore. For a state from a merged cluster,
-      `guest` (that cluster's name), plus `worker` if it was running.
+      `replaced_by`, plus `backup` after a sandbox restore; a lock's has `lock_epoch` instead of
+      `worker`. For a state from a merged cluster, `guest` (that cluster's name), plus `worker` if
+      it was running.
     * `:outcome` - after a restore, a map with `kept` (`:duplicate`, `:registered` or `:merged`) and
       `by`, plus `failed` and `why` if the callback failed.
 
