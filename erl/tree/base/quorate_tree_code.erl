@@ -5,8 +5,9 @@
 %% so the shapes of the old and the new first state are compared.
 -module(quorate_tree_code).
 
--export([shape/2, records/2, describe/1, checksum/1, imports/1, is_same/2, convert/4]).
--export([is_alike/3, compare_vsn/2, convert_value/4, check_functions/2, loaded_vsn/1, is_newer/2]).
+-export([shape/2, records/2, describe/1, describe/2, checksum/1, imports/1, is_same/2]).
+-export([convert/4, is_alike/3, compare_vsn/2, convert_value/4, check_functions/2]).
+-export([loaded_vsn/1, is_newer/2]).
 
 -export_type([shape/0, records/0, description/0]).
 
@@ -35,11 +36,12 @@ records(_, State) ->
 
 %% @doc Returns what a saved entry says about the code that has written it.
 -spec describe(module()) -> description().
-describe(Module) ->
-    case vsn(Module) of
-        undefined -> #{code => checksum(Module)};
-        Vsn -> #{code => checksum(Module), vsn => Vsn}
-    end.
+describe(Module) -> describe(Module, vsn(Module)).
+
+%% @doc For a caller that has just read the version.
+-spec describe(module(), Vsn :: term()) -> description().
+describe(Module, undefined) -> #{code => checksum(Module)};
+describe(Module, Vsn) -> #{code => checksum(Module), vsn => Vsn}.
 
 %% @doc Never loads the module. `undefined': it declares no version.
 -spec loaded_vsn(module()) -> {ok, Vsn :: term()} | none.

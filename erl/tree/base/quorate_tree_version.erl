@@ -55,7 +55,7 @@ compare(Rule) ->
     #version{module = Module, code = Code} = get(?KEY),
     case quorate_tree_code:loaded_vsn(Module) of
         none -> {current, vsn(Code)};
-        {ok, _} -> compare(quorate_tree_code:describe(Module), Rule)
+        {ok, Vsn} -> compare(quorate_tree_code:describe(Module, Vsn), Rule)
     end.
 
 %% @doc Returns the description with which the state is saved. `touched': newer code may have

@@ -74,10 +74,7 @@ is_empty() -> ets:info(?MODULE, size) =:= 0.
 
 %% @doc Includes the listed processes that have just exited.
 -spec of_owner(pid()) -> [row()].
-of_owner(Owner) ->
-    try ets:select(?MODULE, [{{{Owner, '$1'}, '$2', '$3'}, [], [{{'$1', '$2', '$3'}}]}])
-    catch error:badarg -> []
-    end.
+of_owner(Owner) -> select(Owner, {{{Owner, '$1'}, '$2', '$3'}, [], [{{'$1', '$2', '$3'}}]}).
 
 -spec running(Owner :: pid()) -> [row()].
 running(Owner) -> [Row || {Pid, _, _} = Row <- of_owner(Owner), is_running(Pid)].
@@ -85,11 +82,8 @@ running(Owner) -> [Row || {Pid, _, _} = Row <- of_owner(Owner), is_running(Pid)]
 %% @doc Lists the named, unlinked servers that the owner has started, unless the tree carries them.
 -spec detached(Owner :: pid()) -> [pid()].
 detached(Owner) ->
-    try ets:select(?MODULE, [{{{{detached, Owner}, '$1'}}, [], ['$1']}]) of
-        Pids -> lists:filter(fun is_running/1, Pids)
-    catch
-        error:badarg -> []
-    end.
+    Key = {detached, Owner},
+    lists:filter(fun is_running/1, select(Key, {{{Key, '$1'}}, [], ['$1']})).
 
 %% @doc Returns whether {@link of_owner/1} or {@link detached/1} may list a process.
 -spec has_started(Owner :: pid()) -> boolean().
@@ -113,6 +107,13 @@ is_running(Port) when is_port(Port) ->
 is_running(Ref) -> quorate_tree_runtime:socket(Ref) =:= open.
 
 %% Internals
+
+%% Most owners have no rows, and each reading would compile a match specification for nothing.
+select(Owner, Clause) ->
+    case has_rows(Owner) of
+        true -> try ets:select(?MODULE, [Clause]) catch error:badarg -> [] end;
+        false -> []
+    end.
 
 %% Numbers sort before pids.
 has_rows(Owner) ->

@@ -253,10 +253,12 @@ add({Key, _, Options, Encoded}, Earlier, Context, {Entry, Problems}) ->
     {with_words(Encoded, with_format(Packed, Entry#{tables => Tables})),
      Problems ++ lists:usort([{Type, [table, Name | InRow]} || {Type, [_ | InRow]} <- Found])}.
 
+with_format(_, #{format := _} = Entry) ->
+    Entry;
 with_format(Packed, Entry) ->
     case quorate_tree_handles:format(Packed) of
         1 -> Entry;
-        2 -> maps:merge(#{format => 2}, Entry)
+        2 -> Entry#{format => 2}
     end.
 
 with_words({_, _, Words}, Entry) -> Entry#{words => Words + maps:get(words, Entry, 0)}.

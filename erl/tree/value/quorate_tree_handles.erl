@@ -151,6 +151,8 @@ rewrite_packed(_, Bytes) ->
     Bytes.
 
 %% With `keep' nobody is shown them.
+problems([], _, _) ->
+    [];
 problems(Unnamed, _, {_, #proc{rule = keep}, _}) ->
     [{Type, lists:reverse(Place)} || {_, Place, {error, Type}} <- Unnamed];
 problems(Unnamed, Bytes, _) ->

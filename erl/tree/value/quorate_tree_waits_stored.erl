@@ -37,10 +37,11 @@
           {quorate_tree_value:entry(), [quorate_tree_value:problem()]}.
 add(Given, Earlier, {_, #proc{reading = #{waits := Waits}}, _} = Context) ->
     #{items := Items, history := History, hints := Hints} = Waits,
-    Packed = pack_all(Items, Given, Context),
+    InBody = quorate_tree_handles:names_in(maps:get(body, Given, none)),
+    Packed = pack_all(Items, InBody, Context),
     Lost = lists:usort([Problem || {error, Problem} <- Packed]),
     Parts = [{pending, [Item || {ok, Item, _} <- Packed]}, {members, maps:get(members, Waits, [])},
-             {history, encode(with_ended(Given, Waits, History))}, {is_partial, Lost =/= []}],
+             {history, encode(with_ended(InBody, Waits, History))}, {is_partial, Lost =/= []}],
     Words = map_get(words, Given) + lists:sum([Each || {ok, _, Each} <- Packed]),
     Present = maps:from_list([Part || {_, Value} = Part <- Parts, Value =/= [], Value =/= false]),
     Entry = quorate_tree_retries:keep(maps:merge(Given#{words := Words}, Present), Earlier),
@@ -155,10 +156,8 @@ decode(Bytes) when is_binary(Bytes) -> quorate_etf:decode(Bytes);
 decode(Plain) -> Plain.
 
 %% A reference that seems to come from `init' stays as it is if the next `init' doesn't make one.
-with_ended(_, #{own := None}, History) when map_size(None) =:= 0 ->
-    History;
-with_ended(#{body := Body}, #{own := Own, items := Items}, History) ->
-    case [Ref || {Ref, {made, _, _}} <- maps:to_list(quorate_tree_handles:names_in(Body)),
+with_ended(InBody, #{own := Own, items := Items}, History) ->
+    case [Ref || {Ref, {made, _, _}} <- maps:to_list(InBody),
                  is_map_key(Ref, Own), not lists:keymember(Ref, 3, Items)] of
         [] -> History;
         Ended -> History#{ended => Ended}
@@ -167,8 +166,8 @@ with_ended(#{body := Body}, #{own := Own, items := Items}, History) ->
 %% The body has the monitored pids too, so they needn't be examined again.
 pack_all([], _, _) ->
     [];
-pack_all(Items, #{body := Body}, {Path, Proc, Names}) ->
-    Pids = maps:filter(fun(Handle, _) -> is_pid(Handle) end, quorate_tree_handles:names_in(Body)),
+pack_all(Items, InBody, {Path, Proc, Names}) ->
+    Pids = maps:filter(fun(Handle, _) -> is_pid(Handle) end, InBody),
     Context = {Path, Proc#proc{rule = carry}, maps:merge(Pids, Names)},
     [pack(Item, Proc#proc.rule, Context) || Item <- Items].
 
