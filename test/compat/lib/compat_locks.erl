@@ -2,10 +2,11 @@
 %% The fixtures of cluster version 8: locks that are held, unlocked and evicted, and states that
 %% were written without an epoch.
 -module(compat_locks).
--export([on_members/0, in_backup/0, observe/1]).
+-export([on_members/0, in_backup/0, in_postgres/0, observe/1, held_state/1]).
 -import(compat, [ask/4, on/2, work/1]).
 
 -define(ARGUMENTS, ["--sleeping-max", "0", "--snapshot-log-size", "1MiB"]).
+-define(DUMP, "locks.sql").
 -define(CALL_MS, 30000).
 
 %% Each kind is in a snapshot, and in the log after it.
@@ -33,11 +34,32 @@ in_backup() ->
                             [{open, {repository, "locks_backup", none}},
                              {cluster, binary_to_list(Cluster)}, {backups, [Backup]} | Facts]).
 
+%% An adoption gives a held lock to nobody, so its holder isn't among the facts.
+in_postgres() ->
+    ok = compat_postgres:start(),
+    _ = compat_postgres:sql("DROP SCHEMA IF EXISTS quorate CASCADE"),
+    Arguments = ["--state-store", "postgres" | compat_postgres:arguments()] ++ ?ARGUMENTS,
+    [#{name := Name} = Member] = compat_write:members([locks_postgres], Arguments),
+    ok = compat_open:accept_database(Name),
+    [{call, _, _, [Held], {State, _}} | Others] = fill(Name, <<>>, me),
+    Facts = [{call, ?MODULE, held_state, [Held], State} | Others],
+    #{cluster := Cluster} = ask(Name, store_manager, status, []),
+    0 = compat:stop(Member),
+    ok = compat_postgres:dump(work(?DUMP)),
+    compat_write:keep("locks_postgres", [Member], [?DUMP],
+                      [{open, {postgres, ?DUMP}}, {cluster, binary_to_list(Cluster)} | Facts]).
+
 %% On a worker: the state of an id, and who may write it.
 observe(Id) ->
     case call(state_replicator, recover_state, [Id]) of
         {ok, State, _} -> writer(Id, State, call(state_replicator, replicate_state, [Id, State]));
         Error -> Error
+    end.
+
+held_state(Id) ->
+    case observe(Id) of
+        {State, {held_by, _}} -> State;
+        Other -> Other
     end.
 
 writer(_, State, {ok, _}) ->

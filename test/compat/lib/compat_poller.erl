@@ -2,7 +2,7 @@
 %% A server that stops or crashes on its timers. The fixtures contain its name, its states and its
 %% messages, so these must stay as they are. compat_room:call/2 calls it.
 -module(compat_poller).
--export([start_link/1, reconnects/1, stop_again/1, next_pause/1]).
+-export([start_link/1, start_guarded/1, reconnects/1, stop_again/1, next_pause/1]).
 -export([has_failing_timer/0, advice/1, pid_of_deleted/1, listing/0]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 
@@ -11,6 +11,10 @@
 
 -spec start_link(binary()) -> gen_server:start_ret().
 start_link(Id) -> gen_server:start_link({via, quorate_tree, Id}, ?MODULE, [], []).
+
+%% Only its first `init' begins its loop.
+-spec start_guarded(binary()) -> gen_server:start_ret().
+start_guarded(Id) -> gen_server:start_link({via, quorate_tree, Id}, ?MODULE, guarded, []).
 
 %% A call that meets its stop exits.
 -spec reconnects(binary()) -> true | not_yet.
@@ -71,8 +75,12 @@ pid_of_deleted(Id) ->
                                      #{tree => true, timeout => ?CALL_MS}),
     {AfterSleep, Score()}.
 
--spec init([]) -> {ok, map()}.
-init([]) -> {ok, #{}}.
+-spec init([] | guarded) -> {ok, map()}.
+init([]) ->
+    {ok, #{}};
+init(guarded) ->
+    _ = quorate_tree:restoring() orelse erlang:send_after(?POLL_MS, self(), poll),
+    {ok, #{disconnect => guarded_disconnect}}.
 
 -spec handle_call(term(), gen_server:from(), map()) -> tuple().
 handle_call(pid, _, State) -> {reply, self(), State};
@@ -84,12 +92,13 @@ handle_cast(_, State) -> {noreply, State}.
 -spec handle_info(term(), map()) -> {noreply, map()} | {stop, {shutdown, closed}, map()}.
 %% Its connection is closed at the first poll after its fixture was opened.
 handle_info(poll, State) ->
-    case {compat_workflow:phase(), events(disconnect)} of
+    Disconnect = maps:get(disconnect, State, disconnect),
+    case {compat_workflow:phase(), events(Disconnect)} of
         {writing, _} ->
             _ = erlang:send_after(?POLL_MS, self(), poll),
             {noreply, State};
         {opened, []} ->
-            ok = note(disconnect),
+            ok = note(Disconnect),
             {stop, {shutdown, closed}, State};
         {opened, [_]} ->
             {noreply, State#{received => poll}}

@@ -11,7 +11,7 @@ main() ->
     All = ["single", "killed", "snapshot", "trio", "grown", "embedded", "tables", "restarted",
            "restarted3", "carryover", "adoption", "trees", "records", "rooms", "rooms_postgres",
            "durable", "children", "tree_parts", "tree_origins", "locks", "locks_backup",
-           "pollers"
+           "locks_postgres", "pollers", "guarded"
            | compat_write_servers:names() ++ compat_write_jobs:names()],
     Only = string:lexemes(os:getenv("COMPAT_ONLY", string:join(All, " ")), " "),
     compat:run("make-fixtures", fun() ->
@@ -265,8 +265,14 @@ fixture("locks") ->
 fixture("locks_backup") ->
     compat_locks:in_backup();
 
+fixture("locks_postgres") ->
+    compat_locks:in_postgres();
+
 fixture("pollers") ->
     compat_write_pollers:pollers();
+
+fixture("guarded") ->
+    compat_write_pollers:guarded();
 
 fixture("rooms") ->
     compat_write_rooms:on_members();

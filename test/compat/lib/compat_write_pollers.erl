@@ -1,8 +1,8 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% Makes the fixture with the keys that 0.12.0 adds to the states and specifications of trees. Each
+%% Makes the fixtures with the keys that 0.12.0 adds to the states and specifications of trees. Each
 %% part waits until its key is stored, and returns what that key means for the user.
 -module(compat_write_pollers).
--export([pollers/0]).
+-export([pollers/0, guarded/0]).
 -import(compat, [on/2, work/1]).
 -import(compat_facts, [record/2]).
 -import(compat_write_rooms, [start/2, room/4, create/5, load/3, call/3]).
@@ -24,6 +24,18 @@ pollers() ->
     compat_write_servers:finish("pollers", [Member], [Worker], [?ACCOUNT],
                                 [{open, members} | Facts]).
 
+%% Without `is_first_init' its timer would be left to the next `init', which sets none.
+-spec guarded() -> ok.
+guarded() ->
+    {Member, Worker} = start(guarded, []),
+    Id = <<"guarded">>,
+    ok = create(Worker, Id, permanent(Id, start_guarded), ?DURABLE, [{put, score, 1}]),
+    ok = sleep_once_saved(Worker, Id, fun(Value) ->
+        is_steady(Value) andalso is_map_key(is_first_init, history(Value))
+    end),
+    compat_write_servers:finish("guarded", [Member], [Worker], [],
+                                [{open, members}, {call, compat_poller, reconnects, [Id], true}]).
+
 %% Other messages that are set aside cause only a note. No other tree has a failing timer so far.
 crashed(Worker) ->
     Id = poller(Worker, <<"crashed">>, poison, fun(Value) -> is_aside(has_crashed, Value) end),
@@ -40,10 +52,7 @@ postponed(Worker) ->
 
 %% Without `repeats' its timer would be set aside when it stops to reconnect.
 steady(Worker) ->
-    Id = poller(Worker, <<"steady">>, poll, fun(#{root := #{history := History}}) ->
-        [steady || {steady, _} <- maps:values(maps:get(repeats, binary_to_term(History), #{}))]
-            =/= []
-    end),
+    Id = poller(Worker, <<"steady">>, poll, fun is_steady/1),
     [{call, compat_poller, reconnects, [Id], true}].
 
 %% Without `has_stopped' the next such timer would be set aside beside it, instead of replacing it.
@@ -85,15 +94,24 @@ parent(Worker) ->
     [call(Id, {get, score}, none), {call, compat_poller, listing, [], not_started}].
 
 poller(Worker, Id, Message, IsReady) ->
-    Spec = #{id => Id, start => {compat_poller, start_link, [Id]}, restart => permanent},
-    ok = create(Worker, Id, Spec, ?DURABLE, [{timer, ?FIRST_MS, Message}]),
+    ok = create(Worker, Id, permanent(Id, start_link), ?DURABLE, [{timer, ?FIRST_MS, Message}]),
+    ok = sleep_once_saved(Worker, Id, IsReady),
+    Id.
+
+permanent(Id, Start) -> #{id => Id, start => {compat_poller, Start, [Id]}, restart => permanent}.
+
+sleep_once_saved(Worker, Id, IsReady) ->
     true = await_saved(Worker, Id, fun(Value) ->
         _ = on(Worker, fun() -> quorate:checkpoint_now(Id) end),
         IsReady(Value)
     end),
     ok = sleep(Worker, Id),
     true = await_saved(Worker, Id, IsReady),
-    Id.
+    ok.
+
+is_steady(Value) -> lists:keymember(steady, 1, maps:values(maps:get(repeats, history(Value), #{}))).
+
+history(#{root := #{history := History}}) -> binary_to_term(History).
 
 is_aside(Key, #{aside := Aside}) ->
     lists:any(fun({_, _, Entry}) -> is_map_key(Key, Entry) end, Aside).
