@@ -189,6 +189,7 @@ locks_are_shown(Config) ->
         quorate_ct:ask(hd(?config(workers, Config)), #{node => list_to_atom(ct_net:member(1))},
                        Function, Args)
     end,
+    #{sandboxes := Sandboxes} = Ask({quorate, status}, []),
     Held = [{<<"billing">>, 'shop@10.77.1.2'}, {?MARKUP_LOCK, #{host => ?MARKUP}}],
     Written = [<<"report-", (integer_to_binary(N))/binary>> || N <- lists:seq(10, 69)],
     [_, Epoch] =
@@ -197,7 +198,8 @@ locks_are_shown(Config) ->
          || {Id, Holder} <- Held],
     _ = [{ok, _} = Ask({state_replicator, replicate_state}, [Id, ?SECRET]) || Id <- Written],
     B = open(Config, ""),
-    true = await(B, "texts('.tile strong').slice(2, 4).join() === '62,2 of 62'"),
+    true = await(B, "texts('.tile strong').slice(2, 4).join() === `${args[0]},2 of 62`",
+                 [Sandboxes]),
     screenshot(B, "locks-overview"),
     click(B, ".tile[href='#/locks']"),
     await_view(B, "Locks"),
