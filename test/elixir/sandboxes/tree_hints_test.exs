@@ -57,11 +57,13 @@ defmodule Quorate.TreeHintsTest do
       assert log == ""
     end
 
-    # A wait before the crash and another after it would take 4 s.
+    # A wait for the watcher would take 2 s before the crash, and as long after it.
     test "interrupts a task of the start" do
       id = Trees.start(Loader, nil)
-      assert {micros, :ok} = :timer.tc(fn -> crash!(Quorate.Tree, id) end)
-      assert micros < 3_500_000
+      wait = {:quorate_tree_watcher, :await, 0}
+      assert :erlang.trace_pattern(wait, true, [:call_count]) == 1
+      crash!(Quorate.Tree, id)
+      assert :erlang.trace_info(wait, :call_count) == {:call_count, 0}
     end
 
     @tag strict_trees: true
