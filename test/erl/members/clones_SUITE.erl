@@ -32,12 +32,13 @@ a_clone_is_refused_also_during_restarts(Config) ->
     Clone = start_clone(T, C, hd(quorate_ct:free_ports(1)), ["--log-level", "debug" | Settings]),
     [ok = await_log(T, M, "event=member_cloned") || M <- [A, B]],
     ?awaitMatch(true, has_finding(T, C, member_cloned)),
-    %% While the first process is frozen, the clone reaches the restarted member first.
+    %% The clone reaches the restarted member before the first process does, and before B has
+    %% reported that process.
     kill(T, A),
-    signal(T, C, "STOP"),
+    [signal(T, M, "STOP") || M <- [B, C]],
     start(T, A),
     ok = await_log(T, A, "event=peer_cut .*older"),
-    signal(T, C, "CONT"),
+    [signal(T, M, "CONT") || M <- [B, C]],
     ?awaitMatch(2, count_logged(T, A, "event=member_cloned")),
     %% The clone pauses for at least 0.5 s between its attempts at each of the two members.
     kill(T, C),
