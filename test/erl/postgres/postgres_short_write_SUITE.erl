@@ -123,11 +123,7 @@ upgrade_with_a_hold(Release, Config) ->
     Program = upgrade_release:path(Release, "priv/quorate"),
     Node = ct_database:start(Config, "a", [{data_dir, Dir}, {daemon_path, Program}]),
     _ = ct_database:fill(Node, earlier),
-    ok = ct_database:stop(Node),
-    [Identity] = filelib:wildcard(Dir ++ "/**/identity"),
-    ok = file:write_file(filename:join(filename:dirname(Identity), "hold_version"), <<>>),
-    ok = quorate_ct:call(Node, application, unset_env, [quorate, daemon_path]),
-    ct_nodes:run_application(Node, []).
+    ct_database:upgrade_with_a_hold(Node, Dir).
 
 note_calls(Config) ->
     sql(Config, "UPDATE quorate.states SET birth = 0 WHERE id = 'old';"

@@ -27,7 +27,7 @@ end_per_testcase(_, Config) ->
     ct_database:close(Config).
 
 nothing_is_lost(Config) ->
-    [A, B] = two(Config, []),
+    [A, B] = two(Config),
     ok = hold_beats(Config),
     [{ok, ok} = call(Node, Key, {add, last}) || {Node, Key} <- [{A, a}, {B, b}, {B, gone}]],
     ok = ask(A, quorate, stop_sandbox, [ct_takeover:id(gone)]),
@@ -40,7 +40,7 @@ nothing_is_lost(Config) ->
 
 %% Only the follower knows of it.
 a_write_is_lost(Config) ->
-    [A, B] = two(Config, []),
+    [A, B] = two(Config),
     {ok, #{epoch := Epoch}} = ask(B, quorate, create_sandbox, [<<"plain">>, ct_counter:spec()]),
     ok = stop_replication(Config),
     {ok, _} = ask(B, state_replicator, replicate_state, [<<"plain">>, Epoch, lost, #{}]),
@@ -82,9 +82,13 @@ an_adoption_is_lost(Config) ->
     ok = switch_over(Config),
     needs_an_operator(Config, Node, "commits are missing").
 
+%% It can join only a cluster whose version it knows.
 a_member_of_0_8_0_proves_nothing(Config) ->
-    Program = upgrade_release:path("0.8.0", "priv/quorate"),
-    [A, _] = two(Config, [{daemon_path, Program}]),
+    Earlier = {daemon_path, upgrade_release:path("0.8.0", "priv/quorate")},
+    Dir = ct_database:path(Config, "data"),
+    A = ct_takeover:await_serving(Config, start(Config, "a", [Earlier, {data_dir, Dir}])),
+    _ = serve(Config, ct_database:upgrade_with_a_hold(A, Dir)),
+    _ = join(Config, A, [Earlier]),
     ok = switch_over(Config),
     needs_an_operator(Config, A, "no proof that it has the commits of quorate-b").
 
@@ -114,20 +118,25 @@ start(Config, Name, Settings) ->
                       [{postgres_failover, true}, {adopt_after, "1h"},
                        {settings, #{postgres_url_file => File}} | Settings]).
 
-one(Config, Settings) ->
-    Node = ct_takeover:await_serving(Config, start(Config, "a", Settings)),
+one(Config, Settings) -> serve(Config, start(Config, "a", Settings)).
+
+serve(Config, Started) ->
+    Node = ct_takeover:await_serving(Config, Started),
     {ok, ok} = call(Node, a, {add, first}),
     ok = await_beats(Config),
     Node.
 
-two(Config, Settings) ->
+two(Config) ->
     A = one(Config, []),
+    [A, join(Config, A, [])].
+
+join(Config, A, Settings) ->
     B = start(Config, "b", [{peers, "127.0.0.1"} | Settings]),
     true = ct_nodes:await_one([A, B]),
     ok = ct_nodes:await_member(B, [A]),
     _ = ct_takeover:await_serving(Config, B),
     ok = await_beats(Config),
-    [A, B].
+    B.
 
 %% Until they cover the start of a member.
 await_beats(Config) ->
