@@ -235,7 +235,11 @@ a_hold_ends_beside_a_damaged_record(Config) ->
 
 nodes_of_0_8_0_prevent_the_hold(Config) ->
     Context = ?config(context, Config),
-    #{node := Name} = New = start(Config, "new", []),
+    %% The earlier member can join only a cluster whose version it knows.
+    Dir = path(Config, "data"),
+    Program = upgrade_release:path("0.8.0", "priv/quorate"),
+    #{node := Name} = New = start(Config, "new", [{data_dir, Dir}, {daemon_path, Program}]),
+    true = await_readiness(ct_database:upgrade_with_a_hold(New, Dir), ok),
     ok = on(New, fun() -> call(1, {note, opened}) end),
     {0, _} = backup(Config, New, []),
     Accept = fun() -> ask(New, store_manager, accept, [#{hold_timers => true}]) end,
