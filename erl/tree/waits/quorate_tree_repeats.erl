@@ -35,12 +35,14 @@
 -spec read(Behaviour :: atom(), State :: term(), Reading) -> Reading when Reading :: map().
 read(Behaviour, State, #{waits := #{items := Items, history := History} = Waits} = Reading) ->
     Timers = lists:sublist(lists:filter(fun quorate_tree_item:is_message/1, Items), ?KINDS_MAX),
-    case Timers =/= [] orelse Behaviour =:= gen_statem of
+    Fired = perhaps_fired(),
+    case Timers =/= [] orelse Fired =/= [] orelse Behaviour =:= gen_statem of
         true ->
             Seen = seen(State, words(map_get(body, Reading))),
             Watch = fun(Last) ->
                             Hash = hash(Seen),
-                            watch(lists:flatmap(fun message/1, Timers), Hash, verdicts(Hash, Last))
+                            Kinds = kinds(lists:flatmap(fun message/1, Timers)),
+                            watch(Kinds ++ Fired, Hash, verdicts(Hash, Last))
                     end,
             case get(?KEY) of
                 #own{verdicts = Known} = Own when map_size(Known) > 0 ->
@@ -65,7 +67,7 @@ restore(Expected, History, State) ->
             ok;
         Messages ->
             Hash = hash(seen(State, quorate_tree_otp:words(State))),
-            keep(watch(lists:sublist(Messages, ?KINDS_MAX), Hash, maps:get(repeats, History, #{})))
+            keep(watch(kinds(Messages), Hash, maps:get(repeats, History, #{})))
     end.
 
 %% @doc Called by the hook for each message. Returns what is known of it.
@@ -117,9 +119,19 @@ keep(Own) ->
     _ = put(?KEY, Own),
     ok.
 
-watch(Messages, Hash, Verdicts) ->
-    Kinds = [element(1, quorate_tree_init_timers:fingerprint(Message)) || Message <- Messages],
-    #own{hash = Hash, awaited = lists:usort(Kinds), verdicts = Verdicts}.
+%% A reading doesn't find a timer whose message is waiting in the mailbox.
+perhaps_fired() ->
+    case quorate_tree_mailbox:count() > 0 andalso own() of
+        #own{awaited = Kinds} -> lists:sublist(Kinds, ?KINDS_MAX);
+        _ -> []
+    end.
+
+watch(Kinds, Hash, Verdicts) ->
+    #own{hash = Hash, awaited = lists:uniq(Kinds), verdicts = Verdicts}.
+
+kinds(Messages) ->
+    [element(1, quorate_tree_init_timers:fingerprint(Message))
+     || Message <- lists:sublist(Messages, ?KINDS_MAX)].
 
 message(Item) ->
     case {quorate_tree_item:how(Item), quorate_tree_item:term(Item)} of

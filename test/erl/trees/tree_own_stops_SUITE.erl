@@ -22,7 +22,7 @@ cases() ->
      a_stopping_node_deletes_nothing, a_poller_reconnects, a_state_machine_reconnects,
      a_poller_reconnects_after_a_sleep, an_endless_outage_is_noted, a_countdown_stops_once,
      an_only_timer_stops_once, a_doubtful_poller_can_be_resent,
-     only_the_first_init_begins_the_loop].
+     only_the_first_init_begins_the_loop, a_poller_is_read_after_its_timer_has_fired].
 
 a_signal_to_itself_ends_a_root(Config) -> on_node(Config, fun() ->
     [begin
@@ -175,6 +175,21 @@ only_the_first_init_begins_the_loop(Config) -> on_node(Config, fun() ->
      end || Place <- [child, root]]
 end).
 
+%% Such a reading finds no timer, and the next message is still that of the poller.
+a_poller_is_read_after_its_timer_has_fired(Config) -> on_node(Config, fun() ->
+    [begin
+         start(Place, {poller, {shutdown, closed}}, ?DURABLE),
+         await_polls(3),
+         ok = quorate:checkpoint_now(tree),
+         await_polls(5), % the first ones after a reading are compared, by a system message
+         gen_server:cast(a, fire_behind_a_reading),
+         seen(a, waiting),
+         _ = spawn(quorate, checkpoint_now, [tree]),
+         seen(a, stopped),
+         await_polls(3)
+     end || Place <- [child, root]]
+end).
+
 %% Helpers
 
 signal_self(Function) ->
@@ -218,6 +233,16 @@ handle_call(ping, _, State) -> {reply, ok, State};
 handle_call(start, _, #{is_guarded := true} = State) -> {reply, ok, State};
 handle_call(start, _, #{kind := in_message} = State) -> {reply, ok, arm(?FIRST_MS, "abc", State)};
 handle_call(start, _, State) -> {reply, ok, arm(?FIRST_MS, [], State)}.
+
+handle_cast(fire_behind_a_reading, #{timer := Timer} = State) ->
+    _ = erlang:cancel_timer(Timer) =:= false andalso receive {tick, _} -> ok end,
+    tell(waiting),
+    Reading = receive {system, _, {replace_state, _}} = Request -> Request end,
+    ct_waits:set_flag(once),
+    Next = arm(0, [], State),
+    Tick = receive {tick, _} = Fired -> Fired end,
+    _ = [self() ! Message || Message <- [Reading, Tick]],
+    {noreply, Next}.
 
 handle_info({tick, Left}, #{kind := Kind, count := Count, reason := Reason} = State) ->
     Next = fun(Rest, Changes) -> {noreply, arm(?PERIOD_MS, Rest, maps:merge(State, Changes))} end,
