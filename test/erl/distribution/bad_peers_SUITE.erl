@@ -469,7 +469,7 @@ terms_that_one_node_does_not_read(Config) ->
     Text = atom_to_binary(Name),
     Creation = quorate_ct:call(Worker, erlang, system_info, [creation]),
     Bad = <<88, 119, (byte_size(Text)), Text/binary, 16#ffffffff:32, 0:32, Creation:32>>,
-    ?assertMatch(badarg, quorate_ct:call(Worker, ?MODULE, reads, [<<131, Bad/binary>>])),
+    ?assertMatch(refused, quorate_ct:call(Worker, ?MODULE, reads, [<<131, Bad/binary>>])),
     Socket = connect(Config, 1),
     Spec = {ct_counter, start_link, [ct_raw:hole()]},
     Calls = [{<<"bad spec">>, [Spec, #{}]},
@@ -491,7 +491,7 @@ reads(Bytes) ->
     try binary_to_term(Bytes) of
         _ -> ok
     catch
-        error:badarg -> badarg
+        error:badarg -> refused
     end.
 
 %% On a worker: a process that lives as long as the link to the member does.
