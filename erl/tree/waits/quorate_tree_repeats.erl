@@ -121,10 +121,13 @@ keep(Own) ->
 
 %% A reading doesn't find a timer whose message is waiting in the mailbox.
 perhaps_fired() ->
-    case quorate_tree_mailbox:count() > 0 andalso own() of
-        #own{awaited = Kinds} -> lists:sublist(Kinds, ?KINDS_MAX);
-        _ -> []
+    case quorate_tree_mailbox:count() of
+        0 -> [];
+        _ -> awaited(own())
     end.
+
+awaited(#own{awaited = Kinds}) -> lists:sublist(Kinds, ?KINDS_MAX);
+awaited(undefined) -> [].
 
 watch(Kinds, Hash, Verdicts) ->
     #own{hash = Hash, awaited = lists:uniq(Kinds), verdicts = Verdicts}.
