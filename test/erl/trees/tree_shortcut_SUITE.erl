@@ -202,10 +202,13 @@ a_table_of_the_wrapper(Config) -> on_node(Config, fun() ->
     ?assertMatch(#{tables := [{given, _, _}]}, entry())
 end).
 
+%% A server that is this busy may answer too late for the shortcut, so there are several trees.
 mail(Config) -> on_node(Config, fun() ->
-    create(),
-    change(fun() -> self() ! again end),
-    ?assertEqual([mail], waits())
+    [begin
+         create(),
+         change(fun() -> self() ! again end),
+         ?assertEqual([mail], waits())
+     end || _ <- lists:seq(1, 5)]
 end).
 
 %% A read shows nothing unsaved, and a cast after a read still brings a checkpoint.
