@@ -150,9 +150,9 @@ rewrite_packed(Replace, {Bytes, Names}) ->
 rewrite_packed(_, Bytes) ->
     Bytes.
 
-%% With `keep' nobody is shown them.
 problems([], _, _) ->
     [];
+%% With `keep' nobody is shown them.
 problems(Unnamed, _, {_, #proc{rule = keep}, _}) ->
     [{Type, lists:reverse(Place)} || {_, Place, {error, Type}} <- Unnamed];
 problems(Unnamed, Bytes, _) ->
