@@ -9,8 +9,8 @@
 %% If children or tables come or go, or a process can't be carried, the job takes the whole tree.
 -module(quorate_tree_incremental).
 
--export([new/2, value/1, is_whole/2, plan/2, answer/2, finish/2]).
--export([plan_root/2, no_part/0, take/2, save_root/2]).
+-export([new/2, value/1, is_whole/2, plan/2, save_root/2, no_part/0, answer/2, finish/2]).
+-export([take/2]).
 
 -export_type([quick/0, plan/0, part/0]).
 
@@ -76,11 +76,16 @@ plan({Tree, IsIdle}, #quick{tree = Tree, stamped = Stamped, polled = Polled, fre
 plan(_, _) ->
     none.
 
-%% @doc For a tree of one server, which has read itself (quorate_tree_shortcut).
--spec plan_root(quorate_tree_process:reading(), quick()) -> plan().
-plan_root(Reading, #quick{tree = #tree{root = Root} = Tree}) ->
-    Read = quorate_tree_snapshot:put_reading({ok, Reading}, Root#proc{others = #{}}),
-    #plan{part = part(#{[] => Read}, false, Tree), others = [], fresh = []}.
+%% @doc For a tree of one small server, which has read itself (quorate_tree_shortcut). Making the
+%% entry runs none of the user's code, and costs less than copying the reading to a job and back.
+-spec save_root(quorate_tree_process:reading(), quick()) -> {ok, part(), quick()} | has_problems.
+save_root(Reading, #quick{tree = #tree{root = Root}} = Before) ->
+    {Known, Quick} = answer(known, Before),
+    Read = quorate_tree_snapshot:put_reading({ok, Reading}, Root),
+    case quorate_tree_save:part(#{[] => Read}, fun() -> Known end) of
+        #{[] := #proc{problems = []}} = Saved -> {ok, {Saved, [], false}, Quick};
+        #{} -> has_problems
+    end.
 
 %% @doc The part of a snapshot for saved calls that have changed nothing.
 -spec no_part() -> part().
@@ -127,10 +132,6 @@ finish({Records, Drifted, IsIdle}, #quick{tree = Old, value = OldValue} = Before
           {part, part()} | {whole | again | timeout, #tree{}}.
 take(Plan, Until) -> take(Plan, ?ROUNDS, Until).
 
-%% @doc What is known of one server is small, so bringing it along costs less than fetching it.
--spec save_root(plan(), quorate_tree_save:known()) -> {part, part()} | {whole, #tree{}}.
-save_root(#plan{part = Part}, Known) -> save(Part, [], fun() -> Known end).
-
 take(#plan{part = Before} = Plan, Rounds, Until) ->
     case Rounds > 0 andalso quorate_tree_snapshot:is_listed(Before) of
         true -> taken(quorate_tree_snapshot:take(Before, Until), Plan, Rounds, Until);
@@ -142,7 +143,7 @@ taken({ok, Part}, #plan{part = Before, others = Others, fresh = Fresh} = Plan, R
         andalso changed([Seen || #seen{} = Seen <- Fresh]) =:= [],
     case {IsSame, look(Others, [], [])} of
         {true, {[], Drifted}} ->
-            save(Part, Drifted, fun() -> fetch(known, Part) end);
+            save(Part, Drifted);
         {true, {Paths, _}} ->
             More = fetch(Paths, Part),
             Root = (Part#tree.root)#proc{children = maps:merge(records(Part), More)},
@@ -174,8 +175,8 @@ shapes(Part) -> [shape(Proc) || Proc <- maps:values(records(Part))].
 shape(#proc{tables = Tables, reading = #{children := Linked}}) -> {Tables, Linked};
 shape(#proc{reading = none}) -> none.
 
-save(#tree{is_idle = IsIdle} = Part, Drifted, GetKnown) ->
-    Saved = quorate_tree_save:part(records(Part), GetKnown),
+save(#tree{is_idle = IsIdle} = Part, Drifted) ->
+    Saved = quorate_tree_save:part(records(Part), fun() -> fetch(known, Part) end),
     case [Proc || #proc{problems = [_ | _]} = Proc <- maps:values(Saved)] of
         [] -> {part, {Saved, Drifted, IsIdle}};
         _ -> {whole, whole(Part)}

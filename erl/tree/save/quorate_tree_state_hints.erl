@@ -20,7 +20,7 @@
 %% `erlang:unique_integer/0' counts from here, just below the first time in nanoseconds.
 -define(FIRST_UNIQUE, -(1 bsl 59)).
 
-%% In a job
+%% In a job, or after a shortcut in the wrapper
 
 %% @doc Takes a process with its new entry.
 -spec saved(quorate_tree:path(), #proc{}) -> #proc{}.

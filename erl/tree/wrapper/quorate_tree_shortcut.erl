@@ -2,7 +2,7 @@
 %% @private
 %% @doc The snapshot for the saved calls of a durable tree that is one `gen_server'. Any moment at
 %% which its mailbox is empty is a moment of the whole tree, so the wrapper asks that server itself.
-%% If nothing has changed (quorate_tree_baseline), nothing is encoded, and no job runs.
+%% No job runs, and if nothing has changed (quorate_tree_baseline), nothing is encoded.
 %%
 %% The wrapper doesn't wait for the answer. In any doubt, or if the server is busy, the ordinary job
 %% takes over.
@@ -65,12 +65,13 @@ compare(Token, {Module, Rule, IsSmall}, State) ->
         Other -> Other
     end.
 
-%% New tables or children need a snapshot of the whole tree, and mail has to be handled first.
+%% A reading without a baseline may have new tables or children, which need a snapshot of the whole
+%% tree, or work, whose processes take too long for the wrapper to examine. Mail is handled first.
 read(Module, Rule, State) ->
     Read = quorate_tree_baseline:add(Rule, {durable, resting}, State),
     Reading = quorate_tree_reload:add_to(Read, {Module, Rule, gen_server}, true),
     case {Reading, quorate_tree_mailbox:count()} of
-        {#{tables := [], children := []}, 0} ->
+        {#{baseline := _}, 0} ->
             {changed, Reading#{exposure => quorate_tree_exposure:read(true)}};
         _ ->
             unknown
