@@ -9,6 +9,7 @@
 -spec main([string()]) -> no_return().
 main([Title | Tiers]) ->
     ok = io:setopts([{encoding, unicode}]),
+    ok = os:set_signal(sigterm, default), % Erlang would exit with 0, as if all jobs had passed
     case runner_jobs:select([list_to_atom(Tier) || Tier <- Tiers]) of
         {ok, Jobs} ->
             halt(run(Title, Jobs));
