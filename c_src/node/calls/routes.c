@@ -322,12 +322,13 @@ static void check_version(struct node *node, struct request *request)
     if (request->call == NULL || !may_have_leader_soon(node)) {
         /* It has not read the version yet. Older calls keep their answer,
          * except with `voters`, whose members rejoin with an empty log. */
-        bool is_unknown =
+        bool may_be_behind =
             !node->is_ready && (request->api.since >= COMMAND_VERSION_4 ||
                                 node->settings->voters > 0);
 
-        request_fail(node, request,
-                     is_unknown ? ERR_NO_QUORUM : ERR_UNSUPPORTED);
+        /* An earlier leader may have carried out a repeated call. */
+        request_fail_or_park(node, request,
+                             may_be_behind ? ERR_NO_QUORUM : ERR_UNSUPPORTED);
     } else if (consensus_is_leader(node) || leader_link(node) != NULL) {
         request->read.done = caught_up;
         consensus_read(node, &request->read);

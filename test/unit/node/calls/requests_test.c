@@ -354,6 +354,39 @@ static void a_new_cluster_raises_its_version_for_a_new_function(void **state)
                         "{error,not_found}");
 }
 
+/* A restarted member may lead before it has applied the cluster version. A
+ * refusal would deny what the earlier leader may have done. */
+static void a_repeated_call_waits_for_the_leaders_version(void **state)
+{
+    struct fixture *f = *state;
+    struct node *leader;
+    struct node *follower;
+    struct remote *caller;
+    uint32_t number;
+    size_t at;
+
+    for (size_t i = 0; i < FIXTURE_MEMBERS; i++) {
+        fixture_start(f, i);
+    }
+    leader = fixture_leader(f);
+    at = leader == f->members[0].node ? 1 : 0;
+    follower = f->members[at].node;
+    await(f, follower->machine.version == COMMAND_VERSION_MAX &&
+                 follower->calls->own_session.index != 0);
+    leader->membership->versions.is_raising = true;
+    leader->machine.version = COMMAND_VERSION_7;
+
+    caller = fixture_connect(f, 0, "c@127.0.0.1", at);
+    number =
+        remote_ask(caller, "state_replicator", "replicate_state", "[\"a\", 1]");
+    await(f, follower->counters.forwarded > 0);
+    routes_member_lost(follower, leader->self->id);
+    await(f, !list_is_empty(&leader->calls->waiting_leader) ||
+                 remote_answer(caller, number) != NULL);
+    leader->machine.version = COMMAND_VERSION_MAX;
+    assert_has(fixture_await_answer(f, caller, number), "{ok,");
+}
+
 /* What the member itself has of a call goes with its link, too. */
 static void nothing_is_left_when_the_member_ends(void **state)
 {
@@ -471,6 +504,9 @@ int main(void)
             fixture_close),
         cmocka_unit_test_setup_teardown(
             a_new_leader_applies_its_log_before_a_call, fixture_three,
+            fixture_close),
+        cmocka_unit_test_setup_teardown(
+            a_repeated_call_waits_for_the_leaders_version, fixture_three,
             fixture_close),
         cmocka_unit_test_setup_teardown(a_restarted_member_claims_no_absence,
                                         fixture_three, fixture_close),
