@@ -171,10 +171,6 @@ void retries_tick(struct node *node); /* keeps the own session open */
 void retries_give_id(struct node *node, struct request *request);
 /* Returns whether a call may be repeated although its result is unknown. */
 bool retries_may(const struct node *node, const struct request *request);
-/* Answers the request, or lets it wait, by the result of its earlier command.
- * False: the command was never applied. The whole log must be applied
- * before. */
-bool retries_answer(struct node *node, struct request *request);
 
 /* traces.c. traces_arrive() sets calls->arrival from the call, or samples it
  * once `until_sample` is 0; traces_take_option() sets it from the option. */

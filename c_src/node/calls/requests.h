@@ -96,6 +96,7 @@ struct request {
     uint64_t refused_term;      /* last term whose leader refused it */
     bool waits_for_sandbox;     /* in the note of a sandbox */
     bool is_unknown;            /* may have been carried out; see retries.c */
+    bool is_repeated;           /* ... but had not been when it came again */
     bool is_settled;            /* its answer needs no deferral (parts.h) */
     bool is_parked;             /* waits for a leader */
     struct api_request api;     /* borrows from `args` */
@@ -122,6 +123,11 @@ void request_drop(struct node *node, struct request *request);
 /* Repeats a request whose command was lost with the leadership: sends it to the
  * next leader, or tells the member that forwarded it. */
 void request_again(struct node *node, struct request *request);
+
+/* Answers the request, or lets it wait, by the result of its earlier command.
+ * False: the command was never applied. The whole log must be applied
+ * before. */
+bool retries_answer(struct node *node, struct request *request);
 
 /* Repeats a request whose command was refused with ERR_EVICTED. */
 void request_check_again(struct node *node, struct request *request);

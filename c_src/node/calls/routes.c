@@ -203,6 +203,7 @@ static void lead_again(struct node *node, struct request *request)
 {
     if (!retries_answer(node, request)) {
         request->is_unknown = false;
+        request->is_repeated = true;
         request->attempts = 0;
         handler_of(node, &request->api)->lead(node, request);
     }
