@@ -59,8 +59,8 @@ uint64_t consensus_deadline_ms(const struct node *node);
 /* --- Commands ------------------------------------------------------------- */
 
 /* Called when a proposed command was applied. `result` NULL: the member stops,
- * Raft has refused the entry, or a new leader has replaced it, so that it was
- * not applied. */
+ * its term has ended before the entry was made, Raft has refused the entry, or
+ * a new leader has replaced it, so that it was not applied. */
 typedef void proposal_done_fn(struct node *node, void *arg,
                               const struct command_result *result);
 

@@ -59,9 +59,9 @@ struct consensus {
     uint32_t waiting_count; /* of these, the commands that may wait */
     uint64_t batch_due_ms;  /* when they stop waiting */
     uint64_t frequent_until_ms;
-    bool is_hurried; /* until the next entry, or the leader is told */
-    bool is_refused; /* Raft has refused a batch; the parts don't know yet */
-    struct buf outgoing;         /* commands for the leader, another member */
+    bool is_hurried;     /* until the next entry, or the leader is told */
+    bool is_refused;     /* a batch is lost; the parts don't know yet */
+    struct buf outgoing; /* commands for the leader, another member */
     struct list batch_proposals; /* struct proposal */
     struct list proposals;       /* struct proposal, by index and ordinal */
     uint64_t proposed_index;     /* the last entry proposed here */

@@ -91,6 +91,11 @@ static void role_changed(struct node *node)
              (unsigned long long)raft_term(node->consensus->raft),
              leader == NULL ? 1 : (int)leader->name.size,
              leader == NULL ? "-" : (const char *)leader->name.data);
+    /* A batch waits while entries are in flight. It must not outlast its term,
+     * because a lock that it ends may be renewed in the next term. */
+    if (!is_leader && node->consensus->batch.size > 0) {
+        node->consensus->is_refused = true;
+    }
     if (is_leader != node->consensus->was_leader) {
         node->consensus->was_leader = is_leader;
         node->consensus->leader_since_ms = node->now_ms;

@@ -145,6 +145,28 @@ static void what_was_gathered_is_lost_with_the_lead(void **state)
     assert_int_equal(told.count, 1);
 }
 
+/* The batch waits for the entries in flight. If it waited on, the same member
+ * could propose it in a later term. */
+static void a_waiting_batch_ends_with_its_term(void **state)
+{
+    struct fixture *f = *state;
+    struct node *old = fixture_leader(f);
+
+    for (size_t i = 0; i < FIXTURE_MEMBERS; i++) {
+        f->members[i].stands_still = f->members[i].node != old;
+    }
+    for (int i = 0; i < CONSENSUS_ENTRIES_IN_FLIGHT; i++) {
+        assert_ok(propose(old, 1));
+        (void)consensus_settle(old);
+    }
+    assert_ok(propose(old, 2));
+    await(f, !consensus_is_leader(old));
+    fixture_turn(f);
+    assert_int_equal(told.count, 1);
+    assert_int_equal(told.who[0], 2);
+    assert_int_equal(told.rv[0], LOST);
+}
+
 static void count_lost(struct node *node, void *arg,
                        const struct command_result *result)
 {
@@ -409,6 +431,7 @@ int main(void)
         TEST(what_a_version_lacks_is_not_proposed, begin_alone),
         TEST(the_end_of_the_member_is_told, begin_alone),
         TEST(what_was_gathered_is_lost_with_the_lead, begin_three),
+        TEST(a_waiting_batch_ends_with_its_term, begin_three),
         TEST(a_refusal_is_told_after_the_proposal_has_returned, begin_three),
         TEST(an_entry_of_one_log_alone_is_lost, begin_three),
         TEST(a_read_waits_for_its_entry_alone, begin_alone),
