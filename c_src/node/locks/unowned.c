@@ -8,6 +8,7 @@
  * anybody: if it ends too early, the next seal fences this write. */
 #include "api/results.h"
 #include "base/err.h"
+#include "base/mem.h"
 #include "node/journal/recorder.h"
 #include "node/locks/internal.h"
 #include "registry/tables.h"
@@ -29,16 +30,30 @@ static void give_up(struct node *node, struct request *request)
     }
 }
 
-static void unlocked(struct node *node, struct request *request,
-                     const struct command_result *result)
+static void answer(struct node *node, struct request *request)
 {
     const struct sandbox *sandbox =
         registry_sandbox(&node->machine.registry, request->api.id);
 
-    (void)result; /* the state is stored, and the lock expires otherwise */
     results_put_replicated(result_begin(node), request->epoch, 1,
                            sandbox == NULL ? 0 : sandbox->replica_count);
     request_finish(node, request);
+}
+
+/* The state is stored, and the lock expires if UNLOCK gets lost. So the write
+ * has succeeded, whatever becomes of that command. */
+static void unlocked(struct node *node, void *arg,
+                     const struct command_result *result)
+{
+    uint64_t *number = (uint64_t *)arg;
+    struct request *request =
+        node->is_stopping ? NULL : requests_find(node, *number);
+
+    (void)result;
+    mem_free(number);
+    if (request != NULL) {
+        answer(node, request);
+    }
 }
 
 static void written(struct node *node, struct request *request,
@@ -46,16 +61,22 @@ static void written(struct node *node, struct request *request,
 {
     const struct command command = {
         .type = COMMAND_UNLOCK, .id = request->api.id, .epoch = request->epoch};
+    uint64_t *number;
 
     if (done->rv != 0) {
         sealing_fail(node, request, done->rv);
         return;
     }
     recorder_acknowledged(node, request->api.id, done->version);
-    if (consensus_is_leader(node)) {
-        request_propose(node, request, &command, unlocked);
-    } else {
-        unlocked(node, request, NULL);
+    request_phase(node, request, PHASE_COMMIT);
+    number = mem_alloc(sizeof(*number));
+    if (number != NULL) {
+        *number = request->number;
+    }
+    if (number == NULL ||
+        consensus_propose(node, &command, unlocked, number) != 0) {
+        mem_free(number);
+        answer(node, request);
     }
 }
 
