@@ -23,6 +23,7 @@
 
 -record(watch, {tell :: fun((quorate_tree_effects:verdict()) -> ok),
                 until :: quorate_deadline:deadline(),
+                pending = [] :: [TraceMessage :: tuple()], % the last to arrive comes first
                 effects :: quorate_tree_effects:effects()}).
 
 %% @doc Runs in the wrapper, once it is traced. Its children inherit the flag `send'.
@@ -170,28 +171,44 @@ run(Pid, Tell, Effects) ->
     _ = erlang:monitor(process, Pid),
     loop(#watch{tell = Tell, until = quorate_deadline:in(?WATCH_MS), effects = Effects}).
 
-loop(#watch{effects = Effects, until = Until} = Watch) ->
+loop(#watch{pending = Pending, until = Until} = Watch) ->
     receive
-        {in_order, stop} -> ok;
-        {in_order, {await, Alias}} -> Alias ! {Alias, activity(Effects)}, loop(Watch);
-        {in_order, News} -> judge(News, Watch);
+        {in_order, Time, News} -> handle(News, judge_until(Time, Watch));
         {'DOWN', _, process, _, _} -> after_events(stop, Watch);
-        Event when element(1, Event) =:= trace_ts; Event =:= incomplete -> judge(Event, Watch);
+        incomplete -> loop(judge(incomplete, Watch));
+        Event when element(1, Event) =:= trace_ts, Pending =:= [] ->
+            after_events(events, Watch#watch{pending = [Event]});
+        Event when element(1, Event) =:= trace_ts -> loop(Watch#watch{pending = [Event | Pending]});
         News -> after_events(News, Watch)
     after quorate_deadline:left(Until) ->
         ok
     end.
 
-%% A message can overtake the trace events that were caused before it.
+handle(stop, _) -> ok;
+handle(events, #watch{pending = []} = Watch) -> loop(Watch);
+handle(events, Watch) -> after_events(events, Watch);
+handle({await, Alias}, Watch) -> Alias ! {Alias, activity(Watch#watch.effects)}, loop(Watch);
+handle(News, Watch) -> loop(judge(News, Watch)).
+
+%% A message, or an event of another process, can overtake the events that were caused before it.
 after_events(News, Watch) ->
+    Time = erlang:monotonic_time(nanosecond),
     ok = quorate_tree_collector:await_events(),
-    self() ! {in_order, News},
+    self() ! {in_order, Time, News},
     loop(Watch).
+
+%% All events up to that time have arrived.
+judge_until(Time, #watch{pending = Pending} = Watch) ->
+    {Due, Later} = lists:partition(fun(Event) -> time(Event) =< Time end, Pending),
+    Sorted = lists:sort(fun(A, B) -> time(A) =< time(B) end, lists:reverse(Due)),
+    lists:foldl(fun judge/2, Watch#watch{pending = Later}, Sorted).
+
+time(Event) -> element(tuple_size(Event), Event).
 
 judge(Event, #watch{tell = Tell, effects = Before} = Watch) ->
     {Verdicts, Effects} = quorate_tree_effects:add(Event, Before),
     lists:foreach(Tell, Verdicts),
-    loop(Watch#watch{effects = Effects}).
+    Watch#watch{effects = Effects}.
 
 activity(Effects) ->
     case quorate_tree_effects:has_tasks(Effects) of

@@ -25,7 +25,7 @@
 cases() -> hints() ++ [beside_a_debugger, check_gives_the_same_advice, check_knows_better].
 
 hints() ->
-    [effects_of_init, parts_of_a_start, a_state_machine,
+    [effects_of_init, parts_of_a_start, a_state_machine, an_overtaken_event,
      a_message_with_a_pid, harmless_starts,
      where_the_guard_is_false, a_restore_is_judged, a_later_child, pids_handed_out, harmless_pids,
      outside_tables, local_registries, effects_of_terminate, pg_monitors].
@@ -106,6 +106,23 @@ a_state_machine(Config) -> on_node(Config, fun() ->
     says(start_effect, ["skip that part of the state enter call", "StateName(info, started"]),
     Enter(fun() -> once(fun ct_watched:announce/0) end),
     is_silent()
+end).
+
+%% The virtual machine delays a process's events while the collector's mailbox is locked. A test
+%% can't cause that, so it sends the late event itself.
+an_overtaken_event(Config) -> on_node(Config, fun() ->
+    start(init(fun() ->
+        {parent, Wrapper} = process_info(self(), parent),
+        [{_, Watcher}] = ets:lookup(quorate_tree_watches, Wrapper),
+        true = erlang:suspend_process(Watcher),
+        persistent_term:put(?MODULE, {Watcher, erlang:monotonic_time(nanosecond)})
+    end)),
+    {Watcher, InInit} = persistent_term:get(?MODULE),
+    Root = ct_watched:root(),
+    ok = quorate_tree_collector:await_events(),
+    Watcher ! {trace_ts, Root, call, {file, write_file, 2}, writes, InInit},
+    run(fun() -> erlang:resume_process(Watcher) end),
+    says(start_effect, ["file:write_file/2 in init"])
 end).
 
 a_message_with_a_pid(Config) -> on_node(Config, fun() ->
