@@ -17,6 +17,9 @@ THE RULES
              proposes "finish". While its log has the takeover open it takes no other copy.
   once       Who has given its replicas away never takes over: a coordinator that lags would
              count one replica under two names.
+  replay     An earlier move may have taken the state from S. The copy is older than that log
+             entry, so a restart would delete it again. Hence S first catches up, and deletes only
+             if its log then names it neither as a replica nor as the successor.
   others     Use the replicas in their own log, and count from the beginning when these change.
 
 THE NETWORK  Requests, copies and proposals arrive late, repeatedly, or never. Each member
@@ -31,7 +34,8 @@ FIRST = frozenset("ABL")
 LOG_MAX = 4
 BROKEN = ("leaver_keeps_writing", "leaver_answers_afterwards", "copy_before_the_freeze",
           "standby_copy_suffices", "other_copy_while_open", "copy_over_a_replica",
-          "successor_answers_early", "finish_after_cancel", "leaver_takes_over")
+          "successor_answers_early", "finish_after_cancel", "leaver_takes_over",
+          "replay_deletes_a_replica", "replay_deletes_while_open")
 
 
 class State(NamedTuple):
@@ -100,6 +104,12 @@ def copy_steps(s, member, broken):
                after._replace(proposed=s.proposed | {len(log)}))
 
 
+def restarted(s, broken):
+    keeps = (("S" in replicas(s.log) and broken != "replay_deletes_a_replica")
+             or (open_in(s.log)[1] == "S" and broken != "replay_deletes_while_open"))
+    return s._replace(applied=s.applied[:2] + (len(s.log),), has=s.has if keeps else s.has - {"S"})
+
+
 def steps(s, broken):
     for name, entry in log_steps(s, broken):
         yield f"log: {name}", s._replace(log=s.log + (entry,))
@@ -108,6 +118,7 @@ def steps(s, broken):
             applied = s.applied[:i] + (s.applied[i] + 1,) + s.applied[i + 1:]
             yield f"{member} applies an entry", s._replace(applied=applied)
         yield from copy_steps(s, member, broken)
+    yield "S restarts, and replays the earlier move", restarted(s, broken)
     if s.asked != replicas(s.log):
         yield "the coordinator follows the log", s._replace(asked=replicas(s.log), acks=frozenset())
     for member in sorted(s.asked | FIRST):
