@@ -64,6 +64,13 @@ try one_report_for_each_answer c_src/recovery/survivor_states.c \
     recovery/survivor_test a_report_without_an_answer_ends_no_wait
 try replayed_move_deletes c_src/node/states/disk/deletion.c 's/event->left_count > 0/false/' \
     node/states/evicted_test a_replayed_move_deletes_nothing
+try replay_deletes_at_once c_src/node/states/disk/deletion.c 's/if (node->is_ready) {/if (true) {/' \
+    node/states/transfer_test a_restart_keeps_what_a_former_replica_took_over
+try replay_never_deletes c_src/node/states/part.c '/deletion_tick(node);/d' \
+    node/states/transfer_test a_restart_deletes_what_has_moved_away
+try retired_replica_stays_behind c_src/node/states/repair/catch_up.c \
+    's/own->replica_set > wanted.replica_set/false/' \
+    node/states/transfer_test a_replica_that_was_deleted_by_mistake_catches_up
 try no_ticks c_src/io/peer_output.c '/buf_put_u32(&peer->out, 0);/d' \
     io/peers_test ticks_keep_an_idle_link_up
 try no_probes c_src/io/peer_output.c '/outbox_probe(&peer->peers->prober/d' \

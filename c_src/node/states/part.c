@@ -10,6 +10,7 @@ static void open_states(struct node *node)
 {
     catch_up_open(node);
     appends_open(node);
+    deletion_open(node);
     transfer_open(node);
     holder_init(node);
     list_init(&node->states->folds);
@@ -32,6 +33,7 @@ static void close_states(struct node *node)
     survivors_forget(node);
     catch_up_close(node);
     appends_close(node);
+    deletion_close(node);
     transfer_close(node);
     folding_close(node);
 }
@@ -62,6 +64,7 @@ static void tick(struct node *node)
     store_tick(node);
     pace_only_for_callers(node);
     survivors_tick(node);
+    deletion_tick(node);
     takeover_tick(node);
     standby_tick(node);
     rereplication_tick(node);

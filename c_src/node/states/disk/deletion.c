@@ -12,10 +12,13 @@
  * A deletion covers only what was stored up to the epoch `until`, and so spares
  * a later sandbox with the same id. */
 #include "base/ensure.h"
+#include "base/fields.h"
 #include "node/states/disk/disk.h"
 #include "node/states/shared/data.h"
 #include "registry/kept_states.h"
 #include "registry/tables.h"
+
+enum { POSTPONED_SIZE_MAX = 64 * 1024 * 1024 };
 
 const char *deletion_reason_name(enum deletion_reason reason)
 {
@@ -115,6 +118,68 @@ int states_forget(struct node *node, struct bytes key, uint64_t epoch,
     return states_delete(node, key, DELETION_REMOVED, u64_max(last, epoch));
 }
 
+/* A takeover may have given the state back since this move, as a copy whose
+ * record is older than the move. Only the rest of the log tells, so a member
+ * that is catching up postpones the deletion (test/sim/models/takeover.py). */
+static int delete_or_postpone(struct node *node,
+                              const struct command_event *event)
+{
+    struct buf *postponed = &node->states->postponed_deletions;
+
+    if (node->is_ready) {
+        return states_delete(node, event->key, DELETION_MOVED, event->index);
+    }
+    buf_put_block(postponed, event->key);
+    buf_put_u64(postponed, event->index);
+    return buf_error(postponed);
+}
+
+/* The successor of an open takeover may have proposed FINISH before its
+ * restart. A state that is evicted by now is left to evicted_cleanup.c. */
+static bool has_stayed_away(const struct node *node, struct bytes key)
+{
+    struct replica_set set;
+
+    return node->machine.takeover.to != node->self->id &&
+           registry_find_replica_set(&node->machine.registry, key, &set) &&
+           !replica_set_names(&set, node->self->id);
+}
+
+void deletion_tick(struct node *node)
+{
+    struct buf *postponed = &node->states->postponed_deletions;
+    struct fields fields = fields_of(buf_bytes(postponed));
+
+    if (!node->is_ready) {
+        return;
+    }
+    for (;;) {
+        size_t left = cursor_left(&fields.cursor);
+        struct bytes key = take_block(&fields, 1, STATE_ID_SIZE_MAX);
+        uint64_t index = take_u64(&fields);
+
+        if (fields.rv != 0) {
+            buf_close(postponed);
+            return;
+        }
+        if (has_stayed_away(node, key) &&
+            states_delete(node, key, DELETION_MOVED, index) != 0) {
+            buf_consume(postponed, postponed->size - left);
+            return; /* the store's queue is full */
+        }
+    }
+}
+
+void deletion_open(struct node *node)
+{
+    buf_init(&node->states->postponed_deletions, POSTPONED_SIZE_MAX);
+}
+
+void deletion_close(struct node *node)
+{
+    buf_close(&node->states->postponed_deletions);
+}
+
 /* `left` lists the members that are no longer replicas after this event's
  * move. */
 static void delete_moved(struct node *node, const struct command_event *event)
@@ -130,8 +195,7 @@ static void delete_moved(struct node *node, const struct command_event *event)
     }
     for (size_t i = 0; i < event->left_count; i++) {
         if (event->left[i] == node->self->id &&
-            states_delete(node, event->key, DELETION_MOVED, event->index) !=
-                0) {
+            delete_or_postpone(node, event) != 0) {
             log_line(LOG_WARN, "state_left_behind", "home=%llu",
                      (unsigned long long)event->index);
         }

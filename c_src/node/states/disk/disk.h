@@ -43,6 +43,9 @@ int states_delete(struct node *node, struct bytes key,
 int states_forget(struct node *node, struct bytes key, uint64_t epoch,
                   uint64_t index) MUST_USE;
 
+void deletion_open(struct node *node);
+void deletion_close(struct node *node);
+void deletion_tick(struct node *node); /* carries out postponed deletions */
 void deletion_event(struct node *node, const struct command_event *event);
 const char *deletion_reason_name(enum deletion_reason reason);
 

@@ -91,13 +91,14 @@ static void note_repair(struct catch_up *up, size_t size)
 }
 
 /* A seal may leave a stale replica with a promise that makes it refuse the
- * wanted version. Only a move, which the leader is asked for, overrides
- * that. */
+ * wanted version. So does a record that a release before 0.12 has retired by
+ * mistake. Only a move, which the leader is asked for, overrides that. */
 static bool refuses_repair(const struct state_replica *own,
-                           struct state_version wanted)
+                           struct state_stamp wanted)
 {
-    return own->promised > wanted.epoch ||
-           (own->promised == wanted.epoch && wanted.seq == 0);
+    return own->promised > wanted.version.epoch ||
+           (own->promised == wanted.version.epoch && wanted.version.seq == 0) ||
+           own->replica_set > wanted.replica_set;
 }
 
 /* A completion must not start an operation, so the next step is queued. */
@@ -124,7 +125,7 @@ static void answered(struct node *node, struct states_task *task,
         return;
     }
     if (check->step == STEP_VERIFY) {
-        if (refuses_repair(done->record, check->wanted.version)) {
+        if (refuses_repair(done->record, check->wanted)) {
             (void)damaged_tell(node, check->key);
         }
         finish(up, check, false);

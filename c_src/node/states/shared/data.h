@@ -155,6 +155,7 @@ struct states {
     uint64_t lost[MEMBERS_MAX]; /* members that the operator has given up */
     struct state_db *db;
     uint64_t deletions[DELETION_REASONS]; /* since the start */
+    struct buf postponed_deletions;       /* keys, and indexes of their moves */
     int db_trouble;                       /* last reported error of the store */
     uint64_t db_unreadable;  /* last reported number of damaged blocks */
     uint64_t db_make_way_ms; /* earliest time to offer the leadership again */

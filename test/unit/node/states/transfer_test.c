@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Copies of records between members, and what keeps them apart from replicas.
  */
+#include "node/internal.h"
 #include "node/states/entries/entries.h"
 #include "node/states/internal.h"
 #include "node/states/standby/standby.h"
@@ -228,6 +229,123 @@ static void a_replica_that_has_promised_more_catches_up(void **state)
     assert_true(record_at(f, stale).has_version);
 }
 
+/* --- A former replica ----------------------------------------------------- */
+
+static void move_to(struct fixture *f, struct node *to)
+{
+    struct command move = {.replicas = {to->self->id}, .replica_count = 1};
+    struct node *leader = fixture_leader(f);
+
+    await(f, leader->states->rereplication.move_ms != 0);
+    assert_ok(state_moves_begin(leader, bytes_of("a", 1),
+                                replica_set_of(to).created_epoch, false,
+                                &move));
+    await(f, replica_set_of(to).next == NULL &&
+                 replica_set_of(to).replicas[0] == to->self->id);
+}
+
+/* Gives "a" a state on one member. Returns the place of that member. */
+static size_t given_replica(struct fixture *f)
+{
+    struct state_message write =
+        promise_of(given_sandbox(f, "#{rf => 1}"), UINT64_MAX);
+    struct node *replica = find_member(f, true);
+    size_t place = 0;
+
+    write.kind = STATE_KIND_WRITE;
+    write.has_version = true;
+    assert_ok(submit(replica, write, true));
+    assert_true(record_at(f, replica).has_version);
+    while (f->members[place].node != replica) {
+        place++;
+    }
+    return place;
+}
+
+/* Its ticks have run since it became ready. */
+static struct node *restart(struct fixture *f, size_t place)
+{
+    struct node *node;
+
+    fixture_stop(f, place);
+    fixture_start(f, place);
+    node = f->members[place].node;
+    await(f, node->is_ready && !node->states->catch_up.is_due);
+    return node;
+}
+
+/* The leader's tick would cancel this takeover, since nobody leaves. */
+static void take_over(struct fixture *f, struct node *from, struct node *to)
+{
+    struct node *leader = fixture_leader(f);
+    struct command step = {
+        .type = COMMAND_TAKE_OVER,
+        .takeover = {from->self->id, to->self->id, TAKEOVER_BEGIN}};
+
+    leader->lifecycle->tick_due_ms = UINT64_MAX;
+    consensus_submit(leader, &step);
+    await(f, leader->machine.takeover.number != 0);
+    step.epoch = leader->machine.takeover.number;
+    step.takeover.step = TAKEOVER_FINISH;
+    consensus_submit(leader, &step);
+    leader->lifecycle->tick_due_ms = 0;
+    await(f, replica_set_of(to).replicas[0] == to->self->id);
+}
+
+/* Moves "a" away from a member, which then copies it from the new replica. The
+ * copy's replica set has a lower number than the entry that ended the move. */
+static struct node *move_and_copy(struct fixture *f, struct node *former)
+{
+    struct node *replica = find_member(f, false);
+
+    move_to(f, replica);
+    await(f, replica_set_of(former).replicas[0] == replica->self->id);
+    assert_false(record_at(f, former).has_version);
+    assert_ok(transfer(f, former, replica->self->id));
+    assert_true(record_at(f, former).has_version);
+    return replica;
+}
+
+static void a_restart_keeps_what_a_former_replica_took_over(void **state)
+{
+    struct fixture *f = *state;
+    size_t place = given_replica(f);
+    struct node *former = f->members[place].node;
+
+    take_over(f, move_and_copy(f, former), former);
+    assert_true(record_at(f, restart(f, place)).has_version);
+}
+
+static void a_restart_deletes_what_has_moved_away(void **state)
+{
+    struct fixture *f = *state;
+    size_t place = given_replica(f);
+
+    (void)move_and_copy(f, f->members[place].node);
+    assert_false(record_at(f, restart(f, place)).has_version);
+}
+
+/* Earlier releases left such a record, which refuses all writes. */
+static void a_replica_that_was_deleted_by_mistake_catches_up(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t epoch = given_sandbox(f, "#{}");
+    struct state_message write = promise_of(epoch, UINT64_MAX);
+    struct node *stale = f->members[2].node;
+
+    write.kind = STATE_KIND_WRITE;
+    write.has_version = true;
+    for (size_t i = 0; i < FIXTURE_MEMBERS; i++) {
+        assert_ok(submit(f->members[i].node, write, true));
+        assert_true(record_at(f, f->members[i].node).has_version);
+    }
+    assert_ok(state_db_retire(stale->states->db, bytes_of("a", 1), epoch + 1));
+    assert_false(record_at(f, stale).has_version);
+    catch_up_again(stale);
+    await(f, states_lag(stale, stale->self).count == 0);
+    assert_true(record_at(f, stale).has_version);
+}
+
 /* --- Without the data directory ------------------------------------------- */
 
 /* A directory counts as missing without any one of its files. */
@@ -328,6 +446,9 @@ int main(void)
         TEST(only_a_replica_that_is_not_frozen_promises),
         TEST(the_leader_cancels_a_takeover_without_a_successor),
         TEST(a_replica_that_has_promised_more_catches_up),
+        TEST(a_restart_keeps_what_a_former_replica_took_over),
+        TEST(a_restart_deletes_what_has_moved_away),
+        TEST(a_replica_that_was_deleted_by_mistake_catches_up),
         TEST(a_member_without_its_directory_refuses_entries),
         TEST(a_member_without_its_directory_completes_no_copy),
         TEST(a_member_catches_up_when_its_directory_returns),
