@@ -14,10 +14,15 @@
   The log has the beat of each write of an item, so members that restart notice its loss too.
   If a person deletes an item, a read that finds a row without an entry compares the bucket first, and so
            does the pass. The deletion of a row is a loss, which makes the bucket unchecked.
+           The deleted item may be written again, even after its adopted sandbox has migrated. Nobody
+           deletes it a second time: the count that precedes CLEAR wouldn't notice that.
+           A late write may also put the tombstone of a predecessor in its place. So without a doubt, the
+           loss dates from the moment at which the bucket became lost.
 
   An entry without which an unchecked bucket has the log's digest gets a tombstone. Until then it isn't loaded.
 
-A sandbox whose row has survived must stay. A removal that the database has lost may be undone.
+A sandbox whose row has survived must stay. A removal that the database has lost may be undone, and so
+may that of a sandbox whose deleted item returns: an adopted sandbox isn't marked, so it gets no tombstone.
 Other ids keep the bucket from being empty. eviction.py has the races within these steps."""
 import sys
 from collections import namedtuple
@@ -29,22 +34,26 @@ BROKEN = ("loss_unchecked", "only_counts_compared", "absent_while_unchecked", "a
           "clear_reads_one_store", "clear_keeps_entries", "evict_into_lost_bucket",
           "tombstone_only_if_marked", "row_deleted_without_read", "earlier_tombstone_counts",
           "items_without_beat", "read_ignores_row", "pass_ignores_digest", "row_deletion_unnoticed",
-          "leftover_without_digest", "clear_after_further_loss")
+          "leftover_without_digest", "clear_after_further_loss", "both_stores_only_after_doubt",
+          "only_a_doubt_dates_a_loss")
 LOG_MAX = 8
 DATABASE, MEMBERS = 0, 1
 
 Sandbox = namedtuple("Sandbox", "created store")
 Item = namedtuple("Item", "version sandbox", defaults=(0, None))  # no sandbox: a tombstone
 # `digest` is the set of versions that were evicted or loaded, but not both. `row` is a `created`.
-# `doubted` is -1 after a loss that has raised no doubt.
+# `doubted` is -1 after a loss that has raised no doubt. `deleted` is the item that a person has deleted,
+# `tombstone` is the database's last one, and `lost` is the index at which a sound bucket became lost.
 State = namedtuple("State", "index loaded marked items row standby digest condition doubted floor "
-                   "clearing must_stay may_return problem counted",
+                   "clearing must_stay may_return problem counted deleted tombstone lost",
                    defaults=(1, None, None, (Item(), Item()), 0, None, frozenset(), "sound", 0, 0,
-                             None, None, False, None, None))
+                             None, None, False, None, None, None, None, 0))
 
 
 def written(s, store, sandbox):
     item = Item(s.index, sandbox)
+    if store == DATABASE and not sandbox:
+        s = s._replace(tombstone=item)
     return s._replace(items=(item, s.items[MEMBERS]) if store == DATABASE else (
         s.items[DATABASE], item if sandbox else Item()))  # the members drop a tombstone at once
 
@@ -71,7 +80,8 @@ def arrived(s, sandbox):
     if s.must_stay:
         problem = None if sandbox == s.must_stay else "an outdated entry hides a state"
     else:
-        problem = None if s.may_return else "a removed sandbox is back"
+        is_restored = s.deleted and s.deleted.sandbox == sandbox and s.items[DATABASE] == s.deleted
+        problem = None if s.may_return or is_restored else "a removed sandbox is back"
     return s._replace(loaded=sandbox, problem=problem)
 
 
@@ -108,7 +118,7 @@ def caller_steps(s, broken):
     if item.sandbox:
         yield "LOAD", load(s, item)
     elif lacks_entry(s) and broken != "read_ignores_row":
-        yield "the read compares: LOST", s._replace(condition="lost")
+        yield "the read compares: LOST", s._replace(condition="lost", lost=s.index - 1)
     elif s.condition == "sound" or broken == f"absent_while_{s.condition}":
         new = Sandbox(s.index, DATABASE)
         problem = "a lost sandbox starts empty" if s.condition == "sound" and s.digest else None
@@ -121,13 +131,14 @@ def pass_steps(s, broken):
     if s.loaded or not s.row or (read(s, broken).sandbox and broken != "row_deleted_without_read"):
         yield "the pass changes nothing", done
     elif lacks_entry(s) and broken != "pass_ignores_digest":
-        yield "the pass compares: LOST", s._replace(condition="lost")
+        yield "the pass compares: LOST", s._replace(condition="lost", lost=s.index)
     elif s.condition == "sound":
         yield "the pass deletes the row", done._replace(row=0)
     elif s.condition == "lost":
         item = s.items[DATABASE]
+        loss = s.doubted if broken == "only_a_doubt_dates_a_loss" else max(s.doubted, s.lost)
         if not item.sandbox and item.version >= s.row and (
-                item.version > s.doubted or broken == "earlier_tombstone_counts"):
+                item.version > loss or broken == "earlier_tombstone_counts"):
             yield "the pass takes the sandbox for removed", done
         else:
             yield "the pass adopts the row", arrived(done, Sandbox(s.row, DATABASE))
@@ -149,7 +160,9 @@ def bucket_steps(s, broken):
                                       and broken != "clear_after_further_loss"):
         yield "the entries are counted", s._replace(clearing="counted", counted=bool(item))
     elif s.clearing == "passed":
-        newest = item and (item if broken == "clear_reads_one_store" else read(s, broken))
+        reads_one = broken == "clear_reads_one_store" or (
+            broken == "both_stores_only_after_doubt" and s.doubted == -1)
+        newest = item and (item if reads_one else read(s, broken))
         loads = newest and newest.sandbox and broken != "clear_without_loading"
         yield "the rest is loaded", (load(s, newest) if loads else s)._replace(clearing="loaded")
     elif s.clearing == "loaded":
@@ -161,7 +174,7 @@ def bucket_steps(s, broken):
 def database_steps(s, broken):
     if entry_in_database(s):
         gone = s._replace(items=(Item(), s.items[MEMBERS]), standby=None, doubted=-1)
-        yield "a person deletes the item", gone
+        yield "a person deletes the item", gone._replace(deleted=s.items[DATABASE])
         if broken == "row_deletion_unnoticed":
             yield "a person deletes the item and the row", gone._replace(row=0, must_stay=None)
         else:
@@ -189,8 +202,11 @@ def steps(s, broken):
         # Rows and items are written on different connections.
         if s.standby and s.standby[0] != s.row:
             yield "the standby has the row, but not the item", s._replace(standby=(s.row, s.standby[1]))
-    if s.condition == "lost" and entry_in_database(s):
+    if s.condition == "lost" and entry_in_database(s) not in (None, s.deleted):
         yield "a person deletes the item too", s._replace(items=(Item(), s.items[MEMBERS]))
+    for late in (s.deleted, s.tombstone) if s.deleted else ():
+        if late and late.version > s.items[DATABASE].version:
+            yield f"a late write brings {late} back", s._replace(items=(late, s.items[MEMBERS]))
     yield from pass_steps(s, broken)
     if s.condition != "sound":
         yield from bucket_steps(s, broken)
