@@ -13,8 +13,8 @@
 
 Writes and proposals arrive late, twice or never. Other ids keep the bucket from being empty.
 
-Smaller models follow: a read that loads nothing, a duplicate, the end of a recovery, and files of
-entries or states that go back in time."""
+Smaller models follow: a read that loads nothing, a duplicate, the end of a recovery, files of
+entries or states that go back in time, and holders that are replaced without a round."""
 import sys
 from collections import namedtuple
 from itertools import combinations
@@ -248,6 +248,25 @@ def saved_steps(s, broken):
         yield "the replicas go back", s._replace(is_stored=False, has_gone_back=True)
 
 
+# The holders lack a majority. If nothing is evicted, the leader replaces them at once, by FORCE, which
+# also ends an open MARK. The leader has not yet applied the commands in `proposed`.
+Force = namedtuple("Force", "proposed is_marked is_evicted problem", defaults=((), True, False, None))
+FORCE_BROKEN = ("force_behind_an_eviction",)
+
+
+def force_steps(s, broken):
+    if "EVICT" not in s.proposed:
+        yield "the holders have the entry", s._replace(proposed=(*s.proposed, "EVICT"))
+    if not s.is_evicted and "FORCE" not in s.proposed and (
+            "EVICT" not in s.proposed or broken == "force_behind_an_eviction"):
+        yield "the leader proposes FORCE", s._replace(proposed=(*s.proposed, "FORCE"))
+    after = s._replace(proposed=s.proposed[1:], is_marked=False)
+    if s.proposed[:1] == ("EVICT",):
+        yield "EVICT", after._replace(is_evicted=s.is_evicted or s.is_marked)
+    elif s.proposed:
+        yield "FORCE", after._replace(problem="the new holders lack an entry" if s.is_evicted else None)
+
+
 def problem(s, _broken):
     return s.problem
 
@@ -258,4 +277,5 @@ if __name__ == "__main__":
                   ("evicted_duplicate", Twice(), twice_steps, problem, TWICE_BROKEN),
                   ("old_entries", Old(), old_steps, problem, OLD_BROKEN),
                   ("old_states", Saved(), saved_steps, problem, SAVED_BROKEN),
+                  ("forced_holders", Force(), force_steps, problem, FORCE_BROKEN),
                   ("evicted_recovery", Sweep(), sweep_steps, problem, SWEEP_BROKEN)))
