@@ -4,6 +4,7 @@
  */
 #include "node/membership/membership.h"
 #include "node/postgres/internal.h"
+#include "node/states/disk/disk.h"
 #include "sim/eviction/world.h"
 
 void host_start(struct host *host)
@@ -85,6 +86,7 @@ void host_tick(struct host *host)
     node->postgres->row_entries.is_paused = false;
     scan_tick(node);
     evicted_tasks_tick(node);
+    deletion_tick(node);
     holder_tick(node);
     eviction_part.tick(node);
     host_turn(host);
