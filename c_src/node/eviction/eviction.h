@@ -47,6 +47,10 @@ struct eviction_stall {
 struct eviction_stall eviction_find_stall(const struct node *node,
                                           enum entry_store store);
 
+/* Returns whether this member has proposed an EVICT for that store, and hasn't
+ * applied it yet. */
+bool eviction_is_proposed(const struct node *node, enum entry_store store);
+
 /* Returns the Unix time up to which an alarm prevents an eviction. */
 uint64_t eviction_soon_ms(const struct node *node);
 

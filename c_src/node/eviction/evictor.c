@@ -80,6 +80,13 @@ static void propose(struct node *node, struct batch *batch)
     }
 }
 
+bool eviction_is_proposed(const struct node *node, enum entry_store store)
+{
+    const struct batch *batch = &node->eviction->evictor.entries;
+
+    return batch->pending == 0 && batch->jobs[store].job.items.size > 0;
+}
+
 static bool is_failing(const struct node *node, const struct failure *failure)
 {
     return failure->rv != 0 && node->now_ms < failure->last_ms + FORGET_MS;

@@ -26,6 +26,18 @@ bool salvage_is_due(const struct node *node)
     return salvage_count_unsound(node) > 0;
 }
 
+/* The log dates only a doubt, but a single bucket can be lost without one. */
+void salvage_notice_losses(struct node *node)
+{
+    struct row_entries *entries = &node->postgres->row_entries;
+    uint32_t unsound = salvage_count_unsound(node);
+
+    if (unsound > entries->noticed_unsound) {
+        entries->loss_epoch = eviction_epoch(node);
+    }
+    entries->noticed_unsound = unsound;
+}
+
 static enum bucket_condition condition_of(const struct node *node,
                                           struct bytes id)
 {
@@ -107,15 +119,17 @@ static void was_sought(struct node *node, void *arg, int rv,
 
 /* A tombstone from before the loss may have been replaced by an entry that is
  * lost: an id can be created again before its tombstone is written, and a state
- * can return from the members. */
+ * can return from the members. A late write can also put such a tombstone in
+ * the place of a deleted entry. */
 static bool proves_removal(const struct node *node, const struct entry *item,
                            const struct backup_record *row)
 {
     const struct evicted *evicted = node->machine.registry.evicted;
+    uint64_t loss_epoch = node->postgres->row_entries.loss_epoch;
 
     return evicted != NULL && item->is_tombstone &&
            item->version >= row->created_epoch &&
-           item->version >= evicted->doubted;
+           item->version >= u64_max(evicted->doubted, loss_epoch);
 }
 
 /* False: the row can't be adopted. */

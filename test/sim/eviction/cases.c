@@ -267,6 +267,82 @@ void case_an_item_is_deleted_after_the_pass(void)
     sql_delete_item(1);
 }
 
+/* The bucket is lost without a doubt, and the adopted sandbox leaves no
+ * tombstone in the database. Its item then arrives as a late write. */
+void case_a_deleted_item_returns_after_a_migration(void)
+{
+    struct packet item;
+
+    raise_version();
+    world.database_percent = 100;
+    evict_new(0);
+    item = world.primary.rows[0].item;
+    sql_delete_item(0);
+    while (sandbox_of(0) == NULL) {
+        call_for(HOSTS, 0);
+    }
+    world.database_percent = 0;
+    owner_move(0);
+    await_eviction(0);
+    world.primary.rows[0].item = item;
+    accept_loss();
+    while (evicted()->unsound[ENTRIES_DATABASE] > 0) {
+        world_tick();
+    }
+}
+
+/* The tombstone is that of a predecessor, but newer than the row. */
+void case_a_late_tombstone_replaces_a_deleted_item(void)
+{
+    struct packet tombstone;
+
+    raise_version();
+    world.database_percent = 100;
+    evict_new(0);
+    load(0);
+    owner_remove(0);
+    owner_create(0);
+    while (evicted()->removal_count > 0) {
+        world_tick();
+    }
+    tombstone = world.primary.rows[0].item;
+    await_eviction(0);
+    pass(SETTLE_TICKS);
+    sql_delete_item(0);
+    world.primary.rows[0].item = tombstone;
+    call_for(SETTLE_TICKS, 0);
+}
+
+/* The cluster has grown, but a new voter is down, so the first member is still
+ * the only holder. The leader hasn't applied its EVICT, and counts no entry. */
+void case_the_holder_fails_during_the_only_eviction(void)
+{
+    enum { WRITE_TICKS = 20 };
+    struct host *holder = &world.hosts[0];
+    struct host *leader = &world.hosts[1];
+
+    world.database_percent = 0;
+    world.rf = 1;
+    world.leadership.membership =
+        (struct membership){.voters = {holder->id}, .voter_count = 1};
+    sim_elect(holder);
+    evict_new(0);
+    load(0);
+    owner_remove(0);
+    host_crash(&world.hosts[2]);
+    elect_among(leader->id, holder->id, 3);
+    pass(SETTLE_TICKS);
+    stall(holder, QUEUE_ENTRY_WRITES, WRITE_TICKS);
+    owner_create(0);
+    while (leader->node.machine.registry.evicted->marked == 0) {
+        world_tick();
+    }
+    stall(leader, QUEUE_LOG, SETTLE_TICKS);
+    await_eviction(0);
+    host_crash(holder);
+    pass(SETTLE_TICKS);
+}
+
 /* Gives the last write of the id 0 to the first `count` members. */
 static void spread_state(size_t count)
 {

@@ -369,7 +369,10 @@ static void run(uint64_t seed)
         case_an_item_is_deleted,
         case_an_item_is_deleted_after_the_pass,
         case_a_copy_arrives_after_the_removal,
-        case_a_copy_arrives_after_the_successor};
+        case_a_copy_arrives_after_the_successor,
+        case_a_deleted_item_returns_after_a_migration,
+        case_a_late_tombstone_replaces_a_deleted_item,
+        case_the_holder_fails_during_the_only_eviction};
     const bool is_case = seed < sizeof(cases) / sizeof(cases[0]);
     struct event *event;
 

@@ -64,6 +64,8 @@ try wiped_store_ignores_items store/state/entry_writes.c \
 try holders_finish_early node/states/evicted/evicted_moves.c 'report->applied >= set->next_number' true
 try earlier_round_counts node/states/evicted/evicted_moves.c 'report->compared >= set->next_number' true
 try finish_without_majority node/states/evicted/evicted_moves.c 'done > set->next_count / 2U' 'done > 0'
+try force_behind_an_eviction node/states/evicted/evicted_moves.c \
+    'eviction_is_proposed(node, ENTRIES_MEMBERS)' false
 try copy_from_a_minority node/states/entries/evicted_compare.c 'set->count / 2 + 1' 1
 try new_replica_unchecks_nothing node/states/entries/entry_rounds.c 'lacks_states && !round->standby.has_all' false
 try standby_cleans_up node/states/evicted/suspects.c 'node->states->holder.round.standby.keeps_all' false
@@ -71,8 +73,11 @@ try standby_cleans_up node/states/evicted/suspects.c 'node->states->holder.round
 try loss_unchecked command/command_database.c '!is_complete' false
 try absent_while_lost registry/presence.c 'return PRESENCE_LOST;' 'return PRESENCE_ABSENT;'
 try clear_without_pass node/eviction/check.c 'checks->salvaged_ms;' 'UINT64_MAX;'
-try clear_reads_one_store node/eviction/loads.c 'evicted->doubted != 0' false
-try earlier_tombstone_counts node/postgres/salvage.c 'item->version >= evicted->doubted' true
+try clear_reads_one_store node/eviction/loads.c '(evicted->doubted != 0 || !is_sound)' false
+try both_stores_only_after_doubt node/eviction/loads.c '!is_sound' false
+try earlier_tombstone_counts node/postgres/salvage.c \
+    'item->version >= u64_max(evicted->doubted, loss_epoch)' true
+try only_a_doubt_dates_a_loss node/postgres/scan.c 'salvage_notice_losses(node);' ''
 try read_ignores_row node/postgres/evicted.c 'row.size > 0' false
 
 try holder_behind_horizon node/states/entries/entry_pull.c 'if (has_gone_back(node, horizon))' 'if (false)'

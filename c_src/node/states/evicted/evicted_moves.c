@@ -312,8 +312,10 @@ void evicted_moves_tick(struct node *node)
         return;
     }
     /* Without evicted sandboxes no entry can be lost, so holders that lack a
-     * majority are replaced at once. No leaver has waited for such holders. */
+     * majority are replaced at once. No leaver has waited for such holders.
+     * An EVICT that isn't applied yet would come before that command. */
     if (evicted->counts[ENTRIES_MEMBERS] == 0 &&
+        !eviction_is_proposed(node, ENTRIES_MEMBERS) &&
         evicted->unsound[ENTRIES_MEMBERS] == 0 && !is_complete(node, holders) &&
         !replica_sets_has_majority(node, holders->replicas, holders->count)) {
         evicted_moves_force(node);
