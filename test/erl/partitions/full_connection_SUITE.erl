@@ -122,6 +122,8 @@ nobody_waits_for_a_vanished_host(Config) ->
     _ = on(C, fun() -> in_background(fun() -> call("room", add_later, #{}) end) end),
     Server = await_held(A),
     Member = list_to_atom(ct_net:member(3)),
+    ?assertEqual([D, C], [W || W <- [A, B, D, C],
+                               hd(quorate_ct:call(W, quorate_node_table, members, [])) =:= Member]),
     ok = cut(3, [1, 2, 4], Config),
     Full = [{A, name(C)}, {D, name(C)}, {D, Member}],
     [ok = fill(From, To) || {From, To} <- Full],
@@ -253,17 +255,18 @@ start(Net, Context, Config) ->
      || {_, Worker} <- Workers, Node <- Nodes],
     [{net, Net}, {context, Context} | Workers ++ Config].
 
-%% Without `global', a disconnection hits only the two nodes.
+%% Without `global', a disconnection hits only the two nodes. A worker is given one member, and
+%% learns of the others from it. It would otherwise prefer that of its host, or whichever is ready.
 start_worker(Context, Net, Env, {Name, Host, _, First}) ->
     Peer = quorate_ct:node(Context, atom_to_list(Name),
                            #{netns => test_net:ns(Net, Host), env => Env,
                              place => #{host => test_net:address(Host)},
                              args => ["-epmd_module", "quorate_epmd", "-connect_all", "false"]}),
-    Members = [#{node => list_to_atom(ct_net:member(I))} || I <- lists:uniq([First | ?MEMBERS])],
+    Member = #{node => list_to_atom(ct_net:member(First))},
     ok = quorate_ct:call(Peer, application, set_env,
                          [quorate, limits, #{api => #{concurrency => 4}}, [{persistent, true}]]),
-    Worker = quorate_ct:attach(Peer, Members, #{}),
-    _ = quorate_ct:await_worker(Worker, hd(Members), Worker),
+    Worker = quorate_ct:attach(Peer, [Member], #{}),
+    _ = quorate_ct:await_worker(Worker, Member, Worker),
     Worker.
 
 workers(Names, Config) -> [?config(Name, Config) || Name <- Names].
