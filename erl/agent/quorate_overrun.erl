@@ -13,7 +13,7 @@
 
 -export_type([watchers/0]).
 
--opaque watchers() :: [pid()].
+-opaque watchers() :: {[pid()], HasWarned :: atomics:atomics_ref()}.
 
 %% EX_SOFTWARE
 -define(EXIT_STATUS, 70).
@@ -24,14 +24,16 @@
 -dialyzer({nowarn_function, start_link/0}).
 -spec start_link() -> watchers().
 start_link() ->
-    [spawn_opt(?MODULE, loop, [Scheduler, {infinity, none}],
-               [link, {priority, max}, {scheduler, Scheduler}])
-     || Scheduler <- lists:seq(1, min(2, erlang:system_info(schedulers_online)))].
+    Watchers = [spawn_opt(?MODULE, loop, [Scheduler, {infinity, none}],
+                          [link, {priority, max}, {scheduler, Scheduler}])
+                || Scheduler <- lists:seq(1, min(2, erlang:system_info(schedulers_online)))],
+    {Watchers, atomics:new(1, [])}.
 
 %% @doc Sets the monotonic time at which the budget begins. `infinity': nothing has to be killed.
 -spec watch(watchers(), integer() | infinity, quorate_stop_budget:limit()) -> ok.
-watch(Watchers, Begin, Limit) ->
-    lists:foreach(fun(Watcher) -> Watcher ! {watch, Begin, Limit} end, Watchers).
+watch({Watchers, HasWarned}, Begin, Limit) ->
+    lists:foreach(fun(Watcher) -> Watcher ! {watch, Begin, Limit} end, Watchers),
+    check_schedulers(length(Watchers), HasWarned).
 
 %% @private
 -spec loop(pos_integer(), {integer() | infinity, quorate_stop_budget:limit()}) -> no_return().
@@ -48,6 +50,19 @@ loop(Scheduler, _) ->
     receive {watch, Begin, Limit} -> ?MODULE:loop(Scheduler, {Begin, Limit}) end.
 
 %% Internals
+
+%% A process on an offline scheduler never runs, not even to exit. Whoever inspects it waits too.
+check_schedulers(Needed, HasWarned) ->
+    IsOffline = erlang:system_info(schedulers_online) < Needed,
+    case IsOffline andalso atomics:exchange(HasWarned, 1, 1) =:= 0 of
+        true ->
+            quorate_log_queue:log(error,
+                "quorate: schedulers_online was lowered to 1 while Quorate runs, which has a "
+                "process on the second scheduler; sandboxes may hang when they stop. Raise it to "
+                "2, or restart the node with +S 1", []);
+        false ->
+            ok
+    end.
 
 wait(Scheduler, Ms, Then) ->
     receive {watch, Begin, Limit} -> ?MODULE:loop(Scheduler, {Begin, Limit})

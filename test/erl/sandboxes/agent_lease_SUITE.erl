@@ -17,7 +17,7 @@ all() ->
      claim_of_an_older_lease_is_not_started, writes_are_numbered, stale_checkpoint_kills,
      planned_stop_hands_over, call_goes_to_another_member, unknown_messages_change_nothing,
      agent_that_crashed_leaves_nothing_running, a_name_in_use_is_logged_once,
-     lost_changes_are_logged].
+     lost_changes_are_logged, a_scheduler_that_goes_offline_is_logged].
 
 init_per_testcase(_, Config) -> ct_agent:set_up(Config).
 
@@ -295,6 +295,19 @@ lost_changes_are_logged(Config) ->
         ?assertNotEqual(nomatch, string:find(logged(), "their checkpoints were failing")),
         ?assertNotEqual(nomatch, string:find(logged(), ?ID))
     after
+        logger:remove_handler(?MODULE)
+    end.
+
+%% Each renewal of the lease sees it, so the second report would follow the first.
+a_scheduler_that_goes_offline_is_logged(Config) ->
+    _ = start_expiring(Config),
+    ok = logger:add_handler(?MODULE, ?MODULE, #{config => self(), level => error}),
+    Online = erlang:system_flag(schedulers_online, 1),
+    try
+        ?assertNotEqual(nomatch, string:find(logged(), "schedulers_online")),
+        receive {logged, More} -> ct:fail(More) after 1000 -> ok end
+    after
+        _ = erlang:system_flag(schedulers_online, Online),
         logger:remove_handler(?MODULE)
     end.
 

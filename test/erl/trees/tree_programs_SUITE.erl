@@ -44,13 +44,26 @@ seeds(DefaultRuns) ->
 
 %% Each scheduler fires its own timers, so two timers have an order only if there is one scheduler.
 moves_change_nothing(Config) ->
-    _ = quorate_ct:call(?config(node, Config), erlang, system_flag, [schedulers_online, 1]),
+    ok = restart_with_one_scheduler(?config(node, Config)),
     [ct_waits:on_node(Config, fun() ->
          rand:seed(exsss, Seed),
          Program = program(1, []),
          Undisturbed = run(Program, fun() -> ok end),
          ?assertEqual({Seed, Undisturbed}, {Seed, run(Program, fun ct_trees:cycle/0)})
      end) || Seed <- seeds("3")].
+
+%% A running Quorate has a process that is bound to the second scheduler (quorate_overrun).
+restart_with_one_scheduler(Node) ->
+    quorate_ct:on(Node, fun() ->
+        Bound = [monitor(process, Pid) || Pid <- processes(),
+                                          {_, {quorate_overrun, _, _}}
+                                              <- [process_info(Pid, initial_call)]],
+        ok = application:stop(quorate),
+        [receive {'DOWN', Ref, process, _, _} -> ok end || Ref <- Bound],
+        _ = erlang:system_flag(schedulers_online, 1),
+        {ok, _} = application:ensure_all_started(quorate),
+        ok
+    end).
 
 %% Programs. `Open' has the steps that end a timer or monitor.
 
