@@ -143,7 +143,8 @@ replace_by_copy(#run{context = Context, victim = #{dir := Dir}, others = Others}
                  call(Run, quorate, replicate_state, [plain, Epoch, lost])),
     ?assertMatch({0, _, _}, gate("quorum", 40, Run)),
     _ = [quorate_ct:start_member(Context, Member) || Member <- Down],
-    ok = shell(["cd ", filename:dirname(Dir), " && mv q1 copy && mv -T away q1"]),
+    %% The next fault drops what the file system hasn't committed, which may be the last rename.
+    ok = shell(["cd ", filename:dirname(Dir), " && mv q1 copy && mv -T away q1 && sync -f q1"]),
     [].
 
 %% As after an error of the device. The member exits at the next write to its log.
