@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% The cluster version that the program under test raises a cluster to.
--define(NEWEST_VERSION, 8).
+-define(NEWEST_VERSION, 9).
 
 %% Asserts that a wall-clock time is below a limit in the same unit. A case that fails through
 %% this assertion alone is run once more, and no other case is (test/README.md).
