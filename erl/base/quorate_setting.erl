@@ -18,14 +18,10 @@
           "h" => 3600 * ?SECOND_US, "hour" => 3600 * ?SECOND_US, "hours" => 3600 * ?SECOND_US,
           "d" => 86400 * ?SECOND_US, "day" => 86400 * ?SECOND_US, "days" => 86400 * ?SECOND_US}).
 
--type kind() :: text | path | boolean | integer | size | milliseconds | address | member
-              | named_address | {word, [atom()]} | {list, kind()} | {map, fun((term()) -> kind())}
-              | settings | any.
-
 %% @doc Returns the settings as a list of pairs, or an error in one line.
 -spec normalize(term()) -> {ok, [{atom(), term()}] | term()} | {error, string()}.
 normalize(Settings) ->
-    try value(settings, {map, fun kind/1}, Settings) of
+    try value(settings, all_fields(), Settings) of
         #{} = Map -> {ok, maps:to_list(Map)};
         Other -> {ok, Other}
     catch
@@ -46,65 +42,39 @@ hide(member, {supervised, Own}) -> {supervised, hide(Own)};
 hide(settings, Settings) -> hide(Settings);
 hide(_, Value) -> Value.
 
--spec kind(term()) -> kind().
-kind(Key) when Key =:= autostart; Key =:= found; Key =:= vote; Key =:= optional -> boolean;
-kind(Key) when Key =:= name; Key =:= cluster; Key =:= zone -> text;
-kind(Key) when Key =:= data_dir; Key =:= daemon_path; Key =:= dir; Key =:= cookie_file;
-               Key =:= cert_file; Key =:= key_file; Key =:= ca_file -> path;
-kind(Key) when Key =:= members; Key =:= join -> {list, named_address};
-kind(Key) when Key =:= capacity; Key =:= max_load -> {map, fun(_) -> integer end};
-kind(Key) when Key =:= tls; Key =:= ownership_journal -> {map, fun kind/1};
-kind(isolation) -> {map, fun kind/1};
-kind(keeper) -> path;
-kind(cgroup) -> {list, path};
-kind(bubblewrap) -> {word, [auto, required, off]};
-kind(member) -> member;
-kind(listen) -> address;
-kind(cluster_size) -> integer;
-kind(bootstrap_wait) -> integer;
-kind(peers) -> {list, text};
-kind(peers_timeout) -> milliseconds;
-kind(size) -> size;
-kind(await_replicas) -> boolean;
-kind(postgres_failover) -> boolean;
-kind(on_stop) -> {word, [auto, stay, leave, keep_size]};
-kind(expected_nodes) -> {list, text};
-kind(stop_timeout) -> milliseconds;
-kind(adopt_after) -> milliseconds;
-kind(postgres_durability) -> {word, [server, service]};
-kind(state_store) -> {word, [members, postgres]};
-kind(local_keys) -> boolean;
-kind(tree_retry_timers) -> boolean;
-kind(lookups) -> {word, [memory, cluster]};
-kind(verify_name) -> {word, [strict, off]};
-kind(settings) -> settings;
-kind(_) -> any.
+all_fields() ->
+    Forms = [{Name, Form} || {Name, #{form := Form}} <- quorate_setting_table:rows()],
+    {fields, maps:from_list(Forms)}.
 
 value(_, any, Value) ->
     Value;
 value(Key, settings, Value) ->
-    value(Key, {map, fun member_kind/1}, Value);
-value(Key, {map, Kind}, Pairs) when is_list(Pairs) ->
+    value(Key, {by_key, fun member_form/1}, Value);
+value(Key, {fields, Forms}, Value) ->
+    value(Key, {by_key, fun(Field) -> maps:get(Field, Forms, any) end}, Value);
+value(Key, {map, Form}, Value) ->
+    value(Key, {by_key, fun(_) -> Form end}, Value);
+value(Key, {by_key, Form}, Pairs) when is_list(Pairs) ->
     try maps:from_list(Pairs) of
-        Map -> value(Key, {map, Kind}, Map)
+        Map -> value(Key, {by_key, Form}, Map)
     catch
         error:badarg -> off(Key, Pairs)
     end;
-value(_, {map, Kind}, #{} = Map) ->
-    maps:from_list([{Key, value(Key, Kind(Key), Value)}
+value(_, {by_key, Form}, #{} = Map) ->
+    maps:from_list([{Key, value(Key, Form(Key), Value)}
                     || {Key, Value} <- maps:to_list(Map), is_set(Key, Value)]);
-value(Key, {map, _}, Other) ->
+value(Key, {by_key, _}, Other) ->
     off(Key, Other);
-value(Key, {list, Kind}, Value) ->
+value(Key, {list, Form}, Value) ->
     case text(Key, Value) of
-        {ok, Text} -> [value(Key, Kind, Part) || Part <- string:lexemes(Text, ", ")];
-        error when length(Value) >= 0 -> [value(Key, Kind, Part) || Part <- Value];
+        {ok, Text} -> [value(Key, Form, Part) || Part <- string:lexemes(Text, ", ")];
+        error when length(Value) >= 0 -> [value(Key, Form, Part) || Part <- Value];
         error -> Value
     end;
 value(Key, member, {existing, Nodes}) ->
     {existing, value(Key, {list, text}, Nodes)};
 value(Key, member, {supervised, Own}) ->
-    {supervised, value(Key, {map, fun kind/1}, Own)};
+    {supervised, value(Key, all_fields(), Own)};
 value(Key, member, Other) ->
     value(Key, {word, [embedded, local]}, Other);
 value(Key, named_address, {Name, Address}) ->
@@ -113,9 +83,9 @@ value(Key, address, {Host, Port}) ->
     {host(Key, value(Key, text, Host)), value(Key, integer, Port)};
 value(_, boolean, Value) when Value =:= 0; Value =:= 1 ->
     Value =:= 1;
-value(Key, Kind, Value) ->
+value(Key, Form, Value) ->
     case text(Key, Value) of
-        {ok, Text} -> parse(Key, Kind, Text, Value);
+        {ok, Text} -> parse(Key, Form, Text, Value);
         error -> Value
     end.
 
@@ -127,13 +97,13 @@ is_set(_, Value) ->
     Value =/= nil.
 
 %% The member parses its own settings, but only after its data directory has been created.
-member_kind(Key) when is_atom(Key) ->
+member_form(Key) when is_atom(Key) ->
     Name = atom_to_list(Key),
     case lists:suffix("_dir", Name) orelse lists:suffix("_file", Name) of
         true -> path;
         false -> any
     end;
-member_kind(_) ->
+member_form(_) ->
     any.
 
 off(ownership_journal, Value) -> value(ownership_journal, {word, [off]}, Value);

@@ -1,87 +1,17 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc Checks and completes the settings of the application. Pure: the result depends on the
-%% arguments alone.
-%%
-%% ```
-%%   autostart    true | false: the supervisor is started by yours, see
-%%                quorate:child_spec/1
-%%   member       embedded (default): a member beside this node
-%%                {supervised, #{name, data_dir, listen, members, join, daemon_path}}
-%%                {existing, [Node]}: standalone members
-%%                local: none; this node alone keeps the states (quorate_local)
-%%   name         node name of the embedded member; that of the one that data_dir belongs
-%%                to, else quorate-<this node's name>
-%%   members      [{Name, {Address, Port}}], the first voters, including its own
-%%   join         [{Name, {Address, Port}}], in place of members: some of the
-%%                cluster that the embedded member is to be added to
-%%   data_dir     directory of the embedded member; temporary: an empty one for each run
-%%   listen       {Address, Port}, port 0: any
-%%   daemon_path  the program
-%%   tls          #{cert_file, key_file, ca_file, verify_name, optional} of the embedded member;
-%%                needed where this node speaks TLS
-%%   cookie_file  file with the cookie of this node and its embedded member, which is watched
-%%   settings     #{Name => Value}: other settings of the embedded member, by the names of its
-%%                options; Value is a word, a number, a text, or a list of these
-%%   postgres_url  URL of the database for states; the member gets it in its environment
-%%   state_store  members or postgres: where new sandboxes keep their states
-%%   postgres_durability  server, or service: a managed service keeps all commits
-%%   adopt_after  ms without a heartbeat, after which a new cluster adopts an earlier one's states
-%%   postgres_failover  true: any one node that reaches the database takes over
-%%   cluster      its name: only clusters with the same name merge
-%%   cluster_size  a new cluster creates nothing before it has this many nodes
-%%   found        false: the embedded member joins a cluster, and never bootstraps
-%%   bootstrap_wait  ms that a node with an empty disk waits for peers before it bootstraps
-%%   peers        DNS names or addresses at which a node looks for its cluster (quorate_peers)
-%%   peers_timeout  ms for which a new node waits for those that don't answer
-%%   vote         false: the embedded member gets no vote in a cluster that it joins; the default
-%%                with capacity sandboxes 0, a temporary data_dir, and in a FLAME runner
-%%   await_replicas  false: a new member is ready before the states are copied; for volumes
-%%   on_stop      auto, keep_size, leave or stay: when a graceful stop hands over vote and replicas
-%%   expected_nodes  workers that the embedded member counts as missing while they have no lease
-%%   stop_timeout  milliseconds from SIGTERM to the exit of the embedded member
-%%   zone         the availability zone of this node and its embedded member
-%%   capacity     #{cpu, memory, sandboxes} of this node as a worker
-%%   max_load     #{cpu, memory}: percent in use from which on this node refuses to
-%%                start sandboxes
-%%   isolation    #{keeper, bubblewrap, cgroup}: how this node isolates sandboxes
-%%   releases     #{App => #{schema, check}}, or [App]: applications that take part in deployments
-%%   limits       #{Name => #{concurrency, rate, per_tenant}} for jobs (quorate_limit)
-%%   tree_rules   rules for the children of all trees (quorate_tree_config)
-%%   tree_accepts #{Module => [Hint]}: hints about trees that are harmless (quorate_tree_warnings)
-%%   tree_carry   all, or state for the behavior of 0.9.0 (quorate_tree_carry)
-%%   tree_call_grace  how long a saved call may outlast its timeout before its tree rolls back
-%%   tree_retry_timers  true: a timer that keeps crashing its process is sent again after pauses
-%%   time_zone_database  a Calendar.TimeZoneDatabase for cron timers; by default Elixir's
-%%   local_keys   true: in tests, any process may take a key of a tree (quorate_tree_local_keys)
-%%   lookups      memory: names are looked up on this node where that is possible;
-%%                cluster: always by a linearizable read
-%%   ownership_journal  #{dir, size} of this node's ownership journal, or off;
-%%                16 MiB beside the embedded member, unless it says otherwise
-%% '''
+%% arguments alone. {@link quorate_setting_table} declares the settings. This module has those that
+%% depend on each other, and builds the command line of the embedded member.
 -module(quorate_app_settings).
 
--export([read/3, arguments/1, of_node/0]).
+-export([read/3, arguments/1]).
 
 -export_type([config/0, member/0, settings/0]).
 
-%% The settings that only the application has, and those whose name a member has too.
--define(OF_NODE, [autostart, members, daemon_path, tls, settings, adopt_after, peers, peers_timeout,
-                  cluster, capacity, max_load, lookups, ownership_journal, limits, bootstrap_wait,
-                  stop_timeout, isolation, releases, time_zone_database, tree_rules, tree_carry,
-                  tree_accepts,
-                  tree_call_grace, tree_retry_timers, local_keys]).
--define(OF_BOTH, [member, name, join, data_dir, listen, cookie_file, postgres_durability,
-                  cluster_size, found, on_stop, await_replicas, zone, vote, postgres_url,
-                  state_store, expected_nodes, postgres_failover]).
 -define(JOURNAL_SETTINGS, [dir, size]).
 -define(JOURNAL_SIZE, 16 * 1024 * 1024).
 -define(JOURNAL_SIZE_MIN, 262144).
--define(MEMBER_SETTINGS,
-        [name, members, join, data_dir, listen, daemon_path, tls, settings, cluster_size, found,
-         await_replicas, expected_nodes,
-         on_stop, vote, postgres_url, state_store, adopt_after, postgres_durability,
-         postgres_failover]).
 -define(SIZE_MAX, 1000).
 -define(ZONE_SIZE_MAX, 255).
 -define(TLS_SETTINGS, [cert_file, key_file, ca_file, verify_name, optional]).
@@ -98,20 +28,11 @@
 -type tls() :: #{cert_file := file:filename_all(), key_file := file:filename_all(),
                  ca_file := file:filename_all(), verify_name => strict | off,
                  optional => boolean()}.
--type config() :: #{own := member() | none, others := [node()], cluster := binary(),
-                    lookups := quorate_lookup:where(), stop_timeout => pos_integer(),
-                    zone => binary(), time_zone_database => module(), local_keys => boolean(),
-                    tree_rules => quorate_tree_config:rules(), tree_carry => all | state,
-                    tree_call_grace => pos_integer(), tree_retry_timers => boolean(),
-                    tree_accepts => quorate_tree_config:accepted(),
-                    bootstrap_wait => non_neg_integer(), cookie_file => file:filename_all(),
-                    releases => quorate_release:settings(), peers => quorate_peers:settings(),
-                    limits => #{quorate_limit:name() => quorate_limit:limit()},
-                    isolation => quorate_keepers:settings(), journal := quorate_journal:config(),
-                    capacity := #{cpu => non_neg_integer(),
-                                  memory => non_neg_integer(),
-                                  sandboxes => non_neg_integer()},
-                    max_load := quorate_admission:max_load()}.
+%% The further keys are the table's settings that have a type.
+-type config() :: #{own := member() | none, others := [node()], journal := quorate_journal:config(),
+                    stop_timeout => pos_integer(), zone => binary(),
+                    cookie_file => file:filename_all(), peers => quorate_peers:settings(),
+                    atom() => term()}.
 
 -type defaults() :: #{data_dir := fun((node()) -> file:filename_all()),
                       temporary := fun(() -> file:filename_all()),
@@ -131,28 +52,17 @@ read(Given, Node, Defaults) ->
 
 check(Settings, Node, Defaults) ->
     try
-        Known = known(Settings, ?OF_NODE ++ ?OF_BOTH),
+        Known = known(Settings, names(quorate_setting_table:rows())),
         Member = member(maps:get(member, Known, embedded), Known, Node, Defaults),
         Journal = journal(maps:get(ownership_journal, Known, #{}), Member, Node, Defaults),
-        Waiting = lists:foldl(fun maps:merge/2, Member,
-                              [bootstrap_wait(Known), stop_timeout(Known, Defaults),
-                               cookie_file(Known), zone(Known, Defaults), limits(Known),
-                               tree_accepts(Known),
-                               local_keys(Known), tree_call_grace(Known),
-                               tree_retry_timers(Known),
-                               time_zone_database(Known), tree_rules(Known), tree_carry(Known),
-                               isolation(Known), releases(Known), peers(Known, Member, Defaults)]),
-        {ok, Waiting#{capacity => capacity(maps:get(capacity, Known, #{})), journal => Journal,
-                      max_load => max_load(maps:get(max_load, Known, #{})),
-                      lookups => lookups(maps:get(lookups, Known, memory)),
-                      cluster => cluster(maps:get(cluster, Known, default))}}
+        Config = lists:foldl(fun maps:merge/2, Member#{journal => Journal},
+                             [stop_timeout(Known, Defaults), cookie_file(Known),
+                              zone(Known, Defaults), peers(Known, Member, Defaults), typed(Known)]),
+        ok = check_local_keys(Config),
+        {ok, Config}
     catch
         throw:{invalid, Text} -> {error, Text}
     end.
-
-%% @doc Returns the settings that no member has.
--spec of_node() -> [atom()].
-of_node() -> ?OF_NODE.
 
 %% @doc Returns the command line of the member.
 -spec arguments(member()) -> [file:filename_all()].
@@ -169,61 +79,29 @@ arguments(#{name := Name, data_dir := DataDir, listen := Listen, members := Memb
 
 %% Internals
 
-tree_rules(#{tree_rules := Given}) ->
-    case quorate_tree_config:check(Given) of
-        {ok, Rules} -> #{tree_rules => Rules};
-        {error, Text} -> throw({invalid, Text})
-    end;
-tree_rules(_) ->
-    #{}.
+names(Rows) -> [Name || {Name, _} <- Rows].
 
-tree_accepts(#{tree_accepts := Given}) ->
-    case quorate_tree_config:check_accepts(Given) of
-        {ok, Accepted} -> #{tree_accepts => Accepted};
-        {error, Text} -> throw({invalid, Text})
-    end;
-tree_accepts(_) ->
-    #{}.
+%% The settings of this node that their rows can check.
+typed(Known) ->
+    Defaults = [{Name, Default} || {Name, #{default := Default}} <- quorate_setting_table:rows()],
+    Given = [{Name, checked(Name, Row, map_get(Name, Known))}
+             || {Name, Row} <- quorate_setting_table:with(type),
+                is_map_key(Name, Known), not is_map_key(option, Row)],
+    maps:from_list(Defaults ++ Given).
 
-tree_carry(#{tree_carry := What}) when What =/= all, What =/= state ->
-    invalid("tree_carry is all or state, not ~0tp", [What]);
-tree_carry(Known) ->
-    maps:with([tree_carry], Known).
+checked(Name, Row, Value) -> valid(quorate_setting_checks:check(Name, Row, Value)).
 
-tree_call_grace(#{tree_call_grace := Ms}) ->
-    case quorate_tree_config:check_call_grace(Ms) of
-        ok ->
-            #{tree_call_grace => Ms};
-        {error, {Min, Max}} ->
-            invalid("tree_call_grace is a number of milliseconds from ~b to ~b, not ~0tp",
-                    [Min, Max, Ms])
-    end;
-tree_call_grace(_) ->
-    #{}.
+known(Settings, Allowed) -> valid(quorate_setting_checks:known(Settings, Allowed)).
 
-tree_retry_timers(#{tree_retry_timers := Other}) when not is_boolean(Other) ->
-    invalid("tree_retry_timers is true or false, not ~0tp", [Other]);
-tree_retry_timers(Known) ->
-    maps:with([tree_retry_timers], Known).
+valid({ok, Value}) -> Value;
+valid({error, Text}) -> throw({invalid, Text}).
 
-local_keys(#{local_keys := IsOn}) when is_boolean(IsOn) ->
-    case IsOn andalso quorate_mode:is_release() of
+check_local_keys(Config) ->
+    case maps:get(local_keys, Config, false) andalso quorate_mode:is_release() of
         true -> invalid("local_keys is only for tests, because each node could run its own copy of "
                         "a process; move it to config/test.exs", []);
-        false -> #{local_keys => IsOn}
-    end;
-local_keys(#{local_keys := Other}) ->
-    invalid("local_keys is true or false, not ~0tp", [Other]);
-local_keys(#{}) ->
-    #{}.
-
-releases(#{releases := Given}) ->
-    case quorate_release:settings(Given) of
-        {ok, Releases} -> #{releases => Releases};
-        {error, Text} -> throw({invalid, Text})
-    end;
-releases(_) ->
-    #{}.
+        false -> ok
+    end.
 
 %% In the order in which the member reads it. A platform passes an empty text if it has no zones.
 zone(#{settings := #{zone := Given}}, _) ->
@@ -272,16 +150,6 @@ tls_arguments(#{cert_file := Cert, key_file := Key, ca_file := Ca} = Tls) ->
     ["--tls-cert-file", Cert, "--tls-key-file", Key, "--tls-ca-file", Ca,
      "--verify-name", atom_to_list(maps:get(verify_name, Tls, strict)) | Optional].
 
-known(Settings, Allowed) when is_list(Settings) ->
-    known(maps:from_list(Settings), Allowed);
-known(#{} = Settings, Allowed) ->
-    case maps:keys(Settings) -- Allowed of
-        [] -> Settings;
-        [Unknown | _] -> invalid("unknown setting ~0tp; the settings are ~0tp", [Unknown, Allowed])
-    end;
-known(Other, _) ->
-    invalid("settings are a list of pairs or a map, not ~0tp", [Other]).
-
 member({existing, Nodes}, #{expected_nodes := [_ | _]}, _, _) when Nodes =/= [local] ->
     invalid("expected_nodes has no effect without an embedded member; set it on each standalone "
             "member instead", []);
@@ -290,7 +158,8 @@ member({existing, [_ | _] = Nodes}, _, _, _) ->
 member(embedded, Settings, Node, Defaults) ->
     own(Settings, Node, Defaults);
 member({supervised, Own}, Settings, Node, Defaults) ->
-    own(maps:merge(Settings, known(Own, ?MEMBER_SETTINGS)), Node, Defaults);
+    Allowed = names(quorate_setting_table:with(of_member)),
+    own(maps:merge(Settings, known(Own, Allowed)), Node, Defaults);
 member(Other, _, _, _) ->
     invalid("member is embedded, local, {supervised, Settings} or {existing, Nodes}, not ~0tp",
             [Other]).
@@ -314,8 +183,8 @@ own(Settings, Node, #{data_dir := DataDir, host := HostAddress} = Defaults) ->
             listen => listen(Settings, Name, Voters, fun() -> {HostAddress(Host), 0} end)},
     Named = with_environment(Settings, Defaults, Own),
     Formed = with_expected(Settings, with_readiness(Settings, formed(Settings, Named))),
-    #{own => with_options(maps:get(settings, Settings, #{}),
-                          with_store(Settings, with_vote(Settings, Defaults, Formed))),
+    Complete = with_passed_on(Settings, with_url(Settings, with_vote(Settings, Defaults, Formed))),
+    #{own => with_options(maps:get(settings, Settings, #{}), Complete),
       others => [Voter || {Voter, _} <- Voters ++ Join, Voter =/= Name]}.
 
 %% Without a list of members, the cluster forms and grows automatically.
@@ -386,48 +255,36 @@ with_expected(Settings, Own) ->
 with_vote(Settings, Defaults, Own) ->
     case maps:get(vote, Settings, not is_short_lived(Settings, Defaults, Own)) of
         true -> Own;
-        false -> Own#{settings => maps:get(settings, Own, []) ++ [{"--vote", "false"}]};
+        false -> add_option({"--vote", "false"}, Own);
         Other -> invalid("vote must be true or false, not ~0tp", [Other])
     end.
 
 %% The URL is inside a fun, so that no crash report shows its password.
-with_store(#{postgres_url := Hidden} = Settings, Own) when is_function(Hidden, 0) ->
-    with_store(Settings#{postgres_url := Hidden()}, Own);
-with_store(#{postgres_url := Given} = Settings, Own) ->
+with_url(#{postgres_url := Hidden}, Own) when is_function(Hidden, 0) ->
+    with_url(#{postgres_url => Hidden()}, Own);
+with_url(#{postgres_url := Given}, Own) ->
     try unicode:characters_to_list(Given) of
-        [_ | _] = Url ->
-            with_store(maps:remove(postgres_url, Settings), Own#{postgres_url => fun() -> Url end});
-        _ ->
-            invalid("postgres_url must be a non-empty string", [])
+        [_ | _] = Url -> Own#{postgres_url => fun() -> Url end};
+        _ -> invalid("postgres_url must be a non-empty string", [])
     catch
         error:badarg -> invalid("postgres_url must be a non-empty string", [])
     end;
-with_store(#{adopt_after := Ms} = Settings, Own) when is_integer(Ms), Ms >= 0, Ms =< 86400000 ->
-    with_store(maps:remove(adopt_after, Settings), add_option(adopt_after_ms, Ms, Own));
-with_store(#{adopt_after := Other}, _) ->
-    invalid("adopt_after is a number of milliseconds up to 86400000, not ~0tp", [Other]);
-with_store(#{postgres_durability := By} = Settings, Own) when By =:= server; By =:= service ->
-    with_store(maps:remove(postgres_durability, Settings),
-               add_option(postgres_durability, By, Own));
-with_store(#{postgres_durability := Other}, _) ->
-    invalid("postgres_durability must be server or service, not ~0tp", [Other]);
-with_store(#{postgres_failover := IsOn} = Settings, Own) when is_boolean(IsOn) ->
-    with_store(maps:remove(postgres_failover, Settings), add_option(postgres_failover, IsOn, Own));
-with_store(#{postgres_failover := Other}, _) ->
-    invalid("postgres_failover must be true or false, not ~0tp", [Other]);
-with_store(#{state_store := Store}, Own) when Store =:= members; Store =:= postgres ->
-    add_option(state_store, Store, Own);
-with_store(#{state_store := Other}, _) ->
-    invalid("state_store must be members or postgres, not ~0tp", [Other]);
-with_store(#{}, Own) ->
+with_url(#{}, Own) ->
     Own.
 
-add_option(Key, Value, Own) ->
-    Own#{settings => maps:get(settings, Own, []) ++ [option(Key, Value)]}.
+with_passed_on(Settings, Own) ->
+    lists:foldl(fun add_option/2, Own,
+                [option(Option, checked(Name, Row, map_get(Name, Settings)))
+                 || {Name, #{option := Option} = Row} <- quorate_setting_table:rows(),
+                    is_map_key(Name, Settings)]).
+
+add_option(Option, Own) ->
+    Own#{settings => maps:get(settings, Own, []) ++ [Option]}.
 
 %% Not as options, which the program of an earlier release would refuse.
 with_environment(Settings, Defaults, #{data_dir := Dir} = Own) ->
-    Name = uri_string:quote(cluster(maps:get(cluster, Settings, default))),
+    Given = valid(quorate_setting_checks:cluster(maps:get(cluster, Settings, default))),
+    Name = uri_string:quote(Given),
     Cluster = case Name of
                   <<"default">> -> [];
                   _ -> [{"QUORATE_POSTGRES_CLUSTER", unicode:characters_to_list(Name)}]
@@ -437,7 +294,7 @@ with_environment(Settings, Defaults, #{data_dir := Dir} = Own) ->
                false -> []
            end,
     Zone = case zone(maps:with([zone], Settings), #{}) of
-               #{zone := Given} -> [{"QUORATE_ZONE", unicode:characters_to_list(Given)}];
+               #{zone := Text} -> [{"QUORATE_ZONE", unicode:characters_to_list(Text)}];
                #{} -> []
            end,
     case Cluster ++ Hold ++ Zone of
@@ -452,8 +309,8 @@ is_temporary(Dir, Defaults) ->
 is_short_lived(_, #{is_runner := true}, _) ->
     true;
 is_short_lived(Settings, Defaults, #{data_dir := Dir}) ->
-    maps:get(sandboxes, capacity(maps:get(capacity, Settings, #{})), any) =:= 0
-        orelse is_temporary(Dir, Defaults).
+    Capacity = valid(quorate_setting_checks:capacity(maps:get(capacity, Settings, #{}))),
+    maps:get(sandboxes, Capacity, any) =:= 0 orelse is_temporary(Dir, Defaults).
 
 %% Settings that the member alone understands, as its options. It knows their names, and
 %% says what is wrong with them.
@@ -629,78 +486,6 @@ tls(Given) ->
     case maps:get(verify_name, Tls, strict) of
         Verify when Verify =:= strict; Verify =:= off -> Tls;
         Other -> invalid("verify_name must be strict or off, not ~0tp", [Other])
-    end.
-
-capacity(#{} = Capacity) ->
-    case [Pair || {Key, Value} = Pair <- maps:to_list(Capacity),
-                  not lists:member(Key, [cpu, memory, sandboxes])
-                      orelse not is_integer(Value) orelse Value < 0] of
-        [] -> Capacity;
-        [Wrong | _] -> invalid("capacity has numbers for cpu, memory, sandboxes, not ~0tp", [Wrong])
-    end;
-capacity(Other) ->
-    invalid("capacity is a map, not ~0tp", [Other]).
-
-max_load(#{} = MaxLoad) ->
-    case [Pair || {Key, Value} = Pair <- maps:to_list(MaxLoad),
-                  not lists:member(Key, [cpu, memory])
-                      orelse not is_integer(Value) orelse Value < 1 orelse Value > 100] of
-        [] -> MaxLoad;
-        [Wrong | _] -> invalid("max_load has numbers from 1 to 100 for cpu and memory, not ~0tp",
-                               [Wrong])
-    end;
-max_load(Other) ->
-    invalid("max_load is a map, not ~0tp", [Other]).
-
-isolation(#{isolation := Given}) ->
-    #{isolation => maps:map(fun isolation/2, known(Given, [keeper, bubblewrap, cgroup]))};
-isolation(#{}) ->
-    #{}.
-
-isolation(bubblewrap, Use) when Use =:= auto; Use =:= required; Use =:= off -> Use;
-isolation(bubblewrap, Other) -> invalid("bubblewrap is auto, required or off, not ~0tp", [Other]);
-isolation(cgroup, Dirs) when length(Dirs) =< 4 -> [isolation(directory, Dir) || Dir <- Dirs];
-isolation(Key, Path) ->
-    case Key =/= cgroup andalso (is_list(Path) orelse is_binary(Path))
-        andalso filename:pathtype(Path) =:= absolute of
-        true -> Path;
-        false -> invalid("in isolation, keeper is an absolute path and cgroup has up to four; "
-                         "not ~0tp", [Path])
-    end.
-
-limits(#{limits := Given}) ->
-    case quorate_limit:parse_all(Given) of
-        {ok, Limits} -> #{limits => Limits};
-        {error, Why} -> invalid("in limits, ~ts", [Why])
-    end;
-limits(#{}) ->
-    #{}.
-
-time_zone_database(#{time_zone_database := Module}) when is_atom(Module) ->
-    #{time_zone_database => Module};
-time_zone_database(#{time_zone_database := Other}) ->
-    invalid("time_zone_database is a module, not ~0tp", [Other]);
-time_zone_database(#{}) ->
-    #{}.
-
-lookups(Where) when Where =:= memory; Where =:= cluster -> Where;
-lookups(Other) -> invalid("lookups must be memory or cluster, not ~0tp", [Other]).
-
-bootstrap_wait(#{bootstrap_wait := Ms}) when is_integer(Ms), Ms >= 0 ->
-    #{bootstrap_wait => Ms};
-bootstrap_wait(#{bootstrap_wait := Other}) ->
-    invalid("bootstrap_wait is a number of milliseconds, not ~0tp", [Other]);
-bootstrap_wait(#{}) ->
-    #{}.
-
-cluster(Name) when is_atom(Name) ->
-    atom_to_binary(Name);
-cluster(Name) ->
-    try unicode:characters_to_binary(Name) of
-        Text when is_binary(Text), Text =/= <<>>, byte_size(Text) < 256 -> Text;
-        _ -> invalid("cluster is a name, not ~0tp", [Name])
-    catch
-        error:badarg -> invalid("cluster is a name, not ~0tp", [Name])
     end.
 
 journal(off, _, _, _) ->

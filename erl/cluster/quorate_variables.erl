@@ -16,7 +16,7 @@
               Environment :: [{string(), string()}]) -> [string()].
 ignored(Settings, Member, Environment) ->
     {ok, Normalized} = quorate_setting:normalize(Settings),
-    OfNode = quorate_app_settings:of_node(),
+    OfNode = of_node(),
     [line(Key) || Key <- (OfNode ++ ?WITH_DEFAULT) -- given(maps:from_list(Normalized)),
                   Value <- [string:trim(proplists:get_value(variable(Key), Environment, ""))],
                   Value =/= "",
@@ -26,9 +26,13 @@ ignored(Settings, Member, Environment) ->
 %% for misspellings of its own settings.
 -spec hidden() -> [{string(), false}].
 hidden() ->
-    [{variable(Key), false} || Key <- quorate_app_settings:of_node()].
+    [{variable(Key), false} || Key <- of_node()].
 
 %% Internals
+
+%% The settings that no member has.
+of_node() ->
+    [Name || {Name, Row} <- quorate_setting_table:rows(), not is_map_key(shared, Row)].
 
 given(#{member := {supervised, #{} = Own}} = Settings) ->
     given(maps:merge(maps:remove(member, Settings), Own));

@@ -53,12 +53,8 @@ prepare(#{code := Code, child := Spec, context := #{id := Id}} = Order) ->
     true = group_leader(quorate_group_leader:start(), self()),
     ok = logger:set_process_metadata(#{sandbox => Id}),
     ok = quorate_server_table:new(),
-    ok = quorate_tree_config:configure(map_get(tree_rules, Order)),
-    ok = quorate_tree_config:configure_accepts(map_get(tree_accepts, Order)),
+    ok = quorate_setting_values:store(map_get(settings, Order)),
     ok = quorate_tree_hint_table:new(),
-    ok = quorate_tree_config:configure_carry(map_get(tree_carry, Order)),
-    ok = quorate_tree_config:configure_call_grace(map_get(tree_call_grace, Order)),
-    ok = quorate_tree_config:configure_retry_timers(map_get(tree_retry_timers, Order)),
     prepare_server(Order).
 
 prepare_server(#{server := Start, context := #{id := Id}}) ->

@@ -120,11 +120,7 @@ init(Parent, #{start := Start} = Child, #{isolation := Policy} = Options, Contex
                             exit(normal)
                     end,
     {Store, Server} = quorate_isolated_store:new(Child, Context),
-    Order = Server#{child => Child, tree_rules => quorate_tree_config:rules(),
-                    tree_accepts => quorate_tree_config:accepted(),
-                    tree_carry => quorate_tree_config:carry(),
-                    tree_call_grace => quorate_tree_config:call_grace(),
-                    tree_retry_timers => quorate_tree_config:retries_timers(),
+    Order = Server#{child => Child, settings => quorate_setting_values:live(),
                     context => maps:with([id, epoch, state, version, written_by, timers_held,
                                           origin], Context),
                     options => inner_options(Options), code => quorate_isolated_vm:code(Vm),

@@ -81,8 +81,7 @@ check_tables() {
 
 check_settings() {
     same "settings of the application" \
-        "$(flat "$(source_of quorate_app_settings)" | grep -o -E 'define\(OF_(NODE|BOTH), [^]]*' |
-            cut -d '[' -f 2 | tr -d ' ' | tr ',' '\n')" \
+        "$(sed -n -E 's/^    .\{([a-z_]+), #\{.*/\1/p' "$(source_of quorate_setting_table)")" \
         "$(table '| name | meaning' | cut -f 1 | tr -s ', ' '\n')"
 
     same "exit codes" \

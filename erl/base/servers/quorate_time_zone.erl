@@ -5,7 +5,7 @@
 %% needs none. An isolated server can't read a database's files, and asks its worker.
 -module(quorate_time_zone).
 
--export([configure/1, offset/2]).
+-export([offset/2]).
 
 -export_type([why/0]).
 
@@ -18,9 +18,6 @@
 %% 1970-01-01 in days since the year 0.
 -define(EPOCH_DAYS, 719528).
 -define(SECOND_US, 1000000).
-
--spec configure(module() | undefined) -> ok.
-configure(Database) -> persistent_term:put(?MODULE, Database).
 
 %% @doc Returns the seconds by which the zone's clock is ahead of UTC at this time.
 -spec offset(Zone :: binary(), UnixSeconds :: integer()) -> {ok, integer()} | {error, why()}.
@@ -46,7 +43,7 @@ is_name(<<>>) ->
 is_letter(C) -> (C >= $A andalso C =< $Z) orelse (C >= $a andalso C =< $z).
 
 database() ->
-    case persistent_term:get(?MODULE, undefined) of
+    case quorate_setting_values:at_start(time_zone_database) of
         undefined -> application:get_env(elixir, time_zone_database, undefined);
         Database -> Database
     end.

@@ -56,7 +56,7 @@ tree_options(Options) -> quorate_tree_spec:user_options(Options).
 
 run({_, Options} = Tree, {Child, Sandbox}, Exercise) ->
     try
-        element(1, quorate_tree_config:read()) =:= ok orelse throw({?MODULE, {badarg, tree_rules}}),
+        quorate_tree_config:is_valid() orelse throw({?MODULE, {badarg, tree_rules}}),
         [{First, OfInit}, {Second, _}] = [first_states(Tree) || _ <- [1, 2]],
         {{Report, Value, Watched, Info}, Facts} = exercised(Tree, Exercise),
         %% `terminate' runs after the last save, so a buffer that it flushes is flushed again.

@@ -4,11 +4,7 @@
 %% key of a tree. The processes of this node then find it in place of that tree.
 -module(quorate_tree_local_keys).
 
--export([configure/1, may_register/0, holder/1]).
-
-%% @doc For a setting that isn't in the application's environment.
--spec configure(boolean()) -> ok.
-configure(IsOn) -> persistent_term:put(?MODULE, IsOn).
+-export([may_register/0, holder/1]).
 
 -spec may_register() -> boolean().
 may_register() -> is_on() andalso is_outside(self()).
@@ -32,7 +28,7 @@ if_outside(none) ->
 
 is_on() ->
     not quorate_mode:is_release()
-        andalso (persistent_term:get(?MODULE, false)
+        andalso (quorate_setting_values:at_start(local_keys)
                  orelse application:get_env(quorate, local_keys) =:= {ok, true}).
 
 is_outside(Pid) ->

@@ -12,7 +12,7 @@
 -spec at_start(quorate_tree_spec:options(), Stored :: undefined | {ok, term()}) ->
           quorate_tree_spec:options().
 at_start(Options, Stored) ->
-    case quorate_tree_config:carry() of
+    case quorate_setting_values:current(tree_carry) of
         all -> Options;
         state -> unless_exempt(has_waits(quorate_tree_value:open(Stored)), Options)
     end.

@@ -228,7 +228,7 @@ cause(Item, Entry, HasStopped) ->
 without_failed(Failed, Path, Entry, Counts) ->
     Timers = [{Item, Key} || {crashed_timer, Item, Key} <- Failed],
     Others = {[Item || {other, Item, _} <- Failed], #{}},
-    case quorate_tree_config:retries_timers() of
+    case quorate_setting_values:current(tree_retry_timers) of
         true ->
             Postpone = fun(Timer, Acc) -> quorate_tree_retries:postpone(Timer, Counts, Acc) end,
             take([Others], Path, lists:foldl(Postpone, Entry, Timers));

@@ -300,7 +300,7 @@ step(Event, Now, Earlier, #wrapper{control = Before} = Wrapper) ->
 %% A function of `run' is killed at its timeout.
 with_grace({request, #call{is_saved = true, request = Request} = Call})
   when element(1, Request) =/= run ->
-    {request, Call#call{grace = quorate_tree_config:call_grace()}};
+    {request, Call#call{grace = quorate_setting_values:current(tree_call_grace)}};
 with_grace(Event) ->
     Event.
 

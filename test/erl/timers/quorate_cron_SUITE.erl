@@ -20,10 +20,10 @@ all() -> [known_times, summer_time, mistakes, zones, a_clock_that_is_set_back, f
           as_the_model].
 
 init_per_testcase(_, Config) ->
-    ok = quorate_time_zone:configure(ct_tzdata),
+    ok = quorate_setting_values:store(#{time_zone_database => ct_tzdata}),
     Config.
 
-end_per_testcase(_, _) -> quorate_time_zone:configure(undefined).
+end_per_testcase(_, _) -> quorate_setting_values:store(#{}).
 
 ms(Text) -> calendar:rfc3339_to_system_time(Text, [{unit, millisecond}]).
 
@@ -75,9 +75,9 @@ zones(_) ->
     [?assertEqual({error, not_found}, Next(Zone))
      || Zone <- ["Europe/Berlim", "", "Europe/../UTC", "+01:00"]],
     ?assertMatch({error, _}, quorate_cron:read("@daily", utc)),
-    ok = quorate_time_zone:configure(no_such_module),
+    ok = quorate_setting_values:store(#{time_zone_database => no_such_module}),
     ?assertEqual({error, {failed, <<"undef">>}}, Next(?BERLIN)),
-    ok = quorate_time_zone:configure(undefined),
+    ok = quorate_setting_values:store(#{}),
     ?assertEqual({error, no_database}, Next(?BERLIN)),
     ?assertMatch({ok, _}, Next("Etc/UTC")).
 

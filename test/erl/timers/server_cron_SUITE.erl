@@ -44,7 +44,8 @@ end_per_group(Mode, Config) -> ct_timers:stop(Mode, Config).
 init_per_testcase(Case, Config) -> [{test, Case} | Config].
 
 end_per_testcase(_, Config) ->
-    quorate_ct:call(?config(node, Config), quorate_time_zone, configure, [ct_tzdata]).
+    quorate_ct:call(?config(node, Config), quorate_setting_values, store,
+                    [#{time_zone_database => ct_tzdata}]).
 
 %% `Fun' gets the first time of ?CRON.
 on_node(Config, Fun) ->
@@ -98,11 +99,11 @@ end).
 
 a_node_without_the_zone(Config) -> on_node(Config, fun(First) ->
     set(?CRON, a),
-    ok = quorate_time_zone:configure(undefined),
+    ok = quorate_setting_values:store(#{}),
     outage(3 * ?DAY),
     true = await(failed, fun() -> map_get(failures, hd(timers())) > 0 end),
     ?assertEqual([], fired()),
-    ok = quorate_time_zone:configure(ct_tzdata),
+    ok = quorate_setting_values:store(#{time_zone_database => ct_tzdata}),
     advance(2 * ?HOUR),
     await_fired([a]),
     ?assertMatch([#{failures := 0, at := At}] when At =:= First + ?DAY, timers())
@@ -110,7 +111,7 @@ end).
 
 resume_replaces_a_lost_zone(Config) -> on_node(Config, fun(_) ->
     set(?CRON, a),
-    ok = quorate_time_zone:configure(undefined),
+    ok = quorate_setting_values:store(#{}),
     persistent_term:put(?SERVER, #{resume => [{timer, name, {cron, "@daily", "UTC"}, a}]}),
     outage(3 * ?DAY),
     true = await(replaced, fun() -> map_get(zone, hd(timers())) =:= <<"UTC">> end)
