@@ -66,6 +66,9 @@ try replayed_move_deletes c_src/node/states/disk/deletion.c 's/event->left_count
     node/states/evicted_test a_replayed_move_deletes_nothing
 try replay_deletes_at_once c_src/node/states/disk/deletion.c 's/if (node->is_ready) {/if (true) {/' \
     node/states/transfer_test a_restart_keeps_what_a_former_replica_took_over
+try replay_ignores_an_open_takeover c_src/node/states/disk/deletion.c \
+    's/return node->machine.takeover.to != node->self->id &&$/return/' \
+    node/states/transfer_test a_restart_keeps_the_copy_of_an_open_takeover
 try replay_never_deletes c_src/node/states/part.c '/deletion_tick(node);/d' \
     node/states/transfer_test a_restart_deletes_what_has_moved_away
 try retired_replica_stays_behind c_src/node/states/repair/catch_up.c \

@@ -316,6 +316,30 @@ static void a_restart_keeps_what_a_former_replica_took_over(void **state)
     assert_true(record_at(f, restart(f, place)).has_version);
 }
 
+/* The successor may have proposed FINISH before its restart, which then makes
+ * its copy the only replica. */
+static void a_restart_keeps_the_copy_of_an_open_takeover(void **state)
+{
+    struct fixture *f = *state;
+    size_t place = given_replica(f);
+    struct node *successor = f->members[place].node;
+    struct node *leaver = move_and_copy(f, successor);
+    const struct command begin = {
+        .type = COMMAND_TAKE_OVER,
+        .takeover = {leaver->self->id, successor->self->id, TAKEOVER_BEGIN}};
+
+    /* Any member may lead after the restart, and its tick would cancel this
+     * takeover. */
+    for (size_t i = 0; i < FIXTURE_MEMBERS; i++) {
+        f->members[i].node->lifecycle->tick_due_ms = UINT64_MAX;
+    }
+    consensus_submit(fixture_leader(f), &begin);
+    await(f, successor->machine.takeover.number != 0);
+    successor = restart(f, place);
+    assert_int_equal(successor->machine.takeover.to, successor->self->id);
+    assert_true(record_at(f, successor).has_version);
+}
+
 static void a_restart_deletes_what_has_moved_away(void **state)
 {
     struct fixture *f = *state;
@@ -447,6 +471,7 @@ int main(void)
         TEST(the_leader_cancels_a_takeover_without_a_successor),
         TEST(a_replica_that_has_promised_more_catches_up),
         TEST(a_restart_keeps_what_a_former_replica_took_over),
+        TEST(a_restart_keeps_the_copy_of_an_open_takeover),
         TEST(a_restart_deletes_what_has_moved_away),
         TEST(a_replica_that_was_deleted_by_mistake_catches_up),
         TEST(a_member_without_its_directory_refuses_entries),
