@@ -59,6 +59,7 @@ start_member(Settings) ->
             ok = check_adopt_after(member_setting(adopt_after, Settings)),
             ok = check_settings_apply(Own, setting(settings, Settings, #{})),
             ok = check_epmd(Own, net_kernel:epmd_module()),
+            ok = check_runtime(erlang:system_info(version)),
             start_checked(Config);
         {error, Text} ->
             {error, Text}
@@ -412,6 +413,19 @@ start_checked(Config) ->
             {ok, Pid};
         {error, Reason} ->
             {error, Reason}
+    end.
+
+%% OTP 25.3 has version 13.2 of the runtime. The aliases of gen_server:call/3 belong to OTP, and
+%% nothing can end those of a process that is killed.
+check_runtime(Version) ->
+    [Major, Minor | _] = string:lexemes(Version, "."),
+    case {list_to_integer(Major), list_to_integer(Minor)} < {13, 2} of
+        true ->
+            logger:warning("quorate: this release of Erlang/OTP leaks memory for each process that "
+                           "is killed while it waits in a call (OTP-18496); use OTP 25.3 or later "
+                           "for nodes that run for months");
+        false ->
+            ok
     end.
 
 %% With -erl_epmd_port a node starts without epmd, and takes its own port for that of its member.

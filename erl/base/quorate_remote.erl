@@ -87,7 +87,8 @@ exit_reason(Reason) ->
 
 %% @doc As erlang:monitor/3 with the option `tag'. The monitor of a remote process is set a moment
 %% later, and may report before the last messages of that process have arrived. It also reports if
-%% Quorate stops on this node.
+%% Quorate stops on this node. It has an alias, which OTP before 25.3 leaks if its process exits
+%% (OTP-18496), so a short-lived process calls {@link demonitor/3} first.
 -spec monitor(target(), Tag :: term()) -> reference().
 monitor(Target, Tag) ->
     case watcher(node_of(Target)) of

@@ -291,7 +291,7 @@ down(Way, Reason, Until) ->
     end.
 
 dismiss({Carrier, Monitor, _}) ->
-    Carrier ! answered,
+    Carrier ! dismissed,
     true = erlang:demonitor(Monitor, [flush]),
     ok.
 
@@ -299,7 +299,7 @@ give_up(Ref, none) ->
     true = erlang:demonitor(Ref, [flush]),
     receive {[alias | Ref], Reply} -> {reply, Reply} after 0 -> timeout end;
 give_up(Ref, {Carrier, Monitor, Shared}) ->
-    true = exit(Carrier, kill),
+    ok = stop_carrier(Carrier),
     ok = quorate_gate:leave(Shared), % a full connection may have blocked the carrier
     Result = receive
                  {Ref, _, process, _, {Carrier, Reply}} -> {reply, Reply};
@@ -309,6 +309,14 @@ give_up(Ref, {Carrier, Monitor, Shared}) ->
              end,
     true = erlang:demonitor(Monitor, [flush]),
     Result.
+
+%% A carrier that waits has sent its request, and can end its own alias.
+stop_carrier(Carrier) ->
+    _ = case process_info(Carrier, status) of
+            {status, waiting} -> Carrier ! dismissed;
+            _ -> exit(Carrier, kill)
+        end,
+    ok.
 
 is_replaced(Id, Pid, Until) ->
     Ms = min(?WATCH_MS, quorate_deadline:timeout(Until)),

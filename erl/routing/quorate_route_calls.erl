@@ -81,23 +81,24 @@ finds_callers(_) -> true.
 
 %% @doc A carrier. It exits with `{self(), Reply}', or with the exit reason of the called process.
 %% A process that ignores aliases replies to the caller, which knows the reply by `CallerRef'.
--spec carry(Caller :: pid(), CallerRef :: reference(), pid(), quorate_gate:way(), term()) -> ok.
+-spec carry(Caller :: pid(), CallerRef :: reference(), pid(), quorate_gate:way(), term()) ->
+          no_return().
 carry(Caller, CallerRef, Pid, Way, Request) ->
     _ = erlang:monitor(process, Caller),
     Ref = erlang:monitor(process, Pid, [{alias, demonitor}]),
     %% That monitor may have blocked for long.
-    receive
-        {'DOWN', _, process, Caller, _} -> ok = quorate_gate:leave(Way), remove(Caller)
-    after 0 ->
-        Tag = [[alias | Ref] | CallerRef],
-        ok = quorate_gate:send(Way, Pid, {'$gen_call', {Caller, Tag}, Request}),
-        receive
-            {Tag, Reply} -> exit({self(), Reply});
-            answered -> ok;
-            {'DOWN', Ref, process, _, Reason} -> exit(Reason);
-            {'DOWN', _, process, Caller, _} -> remove(Caller)
-        end
-    end.
+    Reason = receive
+                 {'DOWN', _, process, Caller, _} ->
+                     ok = quorate_gate:leave(Way),
+                     ok = remove(Caller),
+                     normal
+             after 0 ->
+                 Tag = [[alias | Ref] | CallerRef],
+                 ok = quorate_gate:send(Way, Pid, {'$gen_call', {Caller, Tag}, Request}),
+                 await_carried(Caller, Ref, Tag)
+             end,
+    true = erlang:demonitor(Ref), % OTP before 25.3 leaks an alias that is active at the exit
+    exit(Reason).
 
 %% @doc Returns the processes of this node that are calling these processes. Other nodes call it.
 -spec waiting([pid()]) -> [pid()].
@@ -195,6 +196,15 @@ await(Alias, Pid, Until) ->
             end
     after quorate_deadline:timeout(Until) ->
         timeout
+    end.
+
+%% Returns the carrier's exit reason.
+await_carried(Caller, Ref, Tag) ->
+    receive
+        {Tag, Reply} -> {self(), Reply};
+        dismissed -> normal;
+        {'DOWN', Ref, process, _, Reason} -> Reason;
+        {'DOWN', _, process, Caller, _} -> ok = remove(Caller), normal
     end.
 
 confirm(Alias, Pid, Notified, Until) ->

@@ -82,6 +82,19 @@ await_scheduler(Id, #{}) -> quorate_explore_hooks:pass(Id, refresh).
 require(true, _) -> ok;
 require(false, Reason) -> throw({error, Reason}).
 
+%% A relay ends its refresh when its last subscriber leaves. That waits until a member has answered,
+%% because OTP before 25.3 leaks the alias of a call whose process exits.
+ask_member(Call) ->
+    _ = process_flag(trap_exit, true),
+    Result = Call(),
+    _ = process_flag(trap_exit, false),
+    receive
+        {'EXIT', _, Reason} when Reason =/= normal -> exit(self(), Reason)
+    after 0 ->
+        true
+    end,
+    Result.
+
 ok({ok, Value}) -> Value;
 ok({error, Reason}) -> throw({error, Reason}).
 
@@ -90,7 +103,7 @@ ok({error, Reason}) -> throw({error, Reason}).
 announce(false, _, _) ->
     none;
 announce(true, Id, Relay) ->
-    Nodes = case quorate:workers() of
+    Nodes = case ask_member(fun quorate:workers/0) of
                 {error, Reason} -> throw({error, Reason});
                 Workers -> lists:usort([node() | [Node || #{name := Node, up := true} <- Workers]])
             end,
@@ -107,7 +120,8 @@ refresh(#{id := Id} = Address, Relay, Announcement, Known) ->
     Owner = owner(Sandbox, Id, Relay),
     ok = await_announcement(Announcement),
     ok = quorate_server_replay:fetch(Id, Owner, Relay, map_get(kept, Known)),
-    #{version := Version, value := Value} = Stored = ok(quorate_server_view:read(Id, ?READ_MS)),
+    Stored = ok(ask_member(fun() -> quorate_server_view:read(Id, ?READ_MS) end)),
+    #{version := Version, value := Value} = Stored,
     %% The read may have seen a write that is not acknowledged yet, which a crash of the server
     %% could still lose. In that case will_last/3 checks that the same process still runs.
     Ask = fun() -> owner(Sandbox, Id, Relay) end,
@@ -157,7 +171,9 @@ has_notice(Relay, Version) ->
 %% Without a sandbox there is no epoch by which to ignore late notices of former owners. A new
 %% fencing token serves instead: if there is still no sandbox after it, any later owner has a higher
 %% epoch.
-sandbox(Id) ->
+sandbox(Id) -> ask_member(fun() -> sandbox_or_token(Id) end).
+
+sandbox_or_token(Id) ->
     case quorate_client:sandbox(Id, #{}) of
         {error, not_found} ->
             Token = ok(quorate_client:token(#{})),
@@ -201,7 +217,7 @@ view(Kind, #{id := Id, module := Module} = Address, Relay, Stored) ->
 %% Whether the cluster enforces an isolation policy for the id. That also applies to an id without a
 %% sandbox, whose `init/1' must then not run here.
 is_enforced(Id) ->
-    case quorate_client:read(isolation_enforcer, enforced_policies, []) of
+    case ask_member(fun() -> quorate_client:read(isolation_enforcer, enforced_policies, []) end) of
         {error, unsupported} -> false;
         {error, {undef, _}} -> false;
         {error, Reason} -> throw({error, Reason});

@@ -530,9 +530,9 @@ unless_unused(#relay{subscribers = None, served = [], waiting = [], reader = Rea
   when map_size(None) =:= 0 ->
     case Reader of
         none -> true;
-        _ -> exit(Reader, kill)
+        _ -> exit(Reader, shutdown)
     end,
-    {stop, normal, Relay};
+    {stop, normal, follow(none, Relay)};
 unless_unused(Relay) ->
     {noreply, Relay}.
 

@@ -207,9 +207,11 @@ ask_store(Node, Id, Relay, Offsets) ->
     Ref = erlang:monitor(process, Store, [{alias, demonitor}]),
     Tag = {Ref, maps:keys(Offsets)},
     Store ! {fetch, Id, Relay, Tag, Offsets},
-    receive
-        {Ref, fetched} -> ok;
-        {'DOWN', Ref, process, _, noproc} when map_size(Offsets) =:= 0 -> ok;
-        {'DOWN', Ref, process, _, _} -> error
-    after ?FETCH_MS -> error
-    end.
+    Result = receive
+                 {Ref, fetched} -> ok;
+                 {'DOWN', Ref, process, _, noproc} when map_size(Offsets) =:= 0 -> ok;
+                 {'DOWN', Ref, process, _, _} -> error
+             after ?FETCH_MS -> error
+             end,
+    true = erlang:demonitor(Ref), % OTP before 25.3 leaks an alias that is active at the exit
+    Result.

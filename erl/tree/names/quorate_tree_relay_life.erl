@@ -51,6 +51,10 @@ without_offer(#relay{used_at = At} = Relay) ->
 -spec leave(term(), #relay{}) -> no_return().
 leave(Reason, Relay) ->
     _ = without_offer(Relay),
+    ok = case Relay#relay.wrapper of
+             {_, Wrapper, Ref} -> quorate_remote:demonitor(Ref, Wrapper, []);
+             none -> ok
+         end,
     ok = quorate_tree_casts:forget(),
     ok = quorate_route_calls:remove(self()),
     exit(Reason).
