@@ -16,7 +16,9 @@ prepare() {
     cp -a "$top/_build/prod" _build
     [ ! -d "$top/_build/test" ] || cp -a "$top/_build/test" _build
     # The copy has no history from which a suite's earlier release could be built.
-    for release in 0.5 0.6.0 0.10.0 0.11.0; do "$top/test/compat/upgrade/build" $release; done
+    for release in 0.5 0.6.0 0.10.0 0.11.0 0.12.0; do
+        "$top/test/compat/upgrade/build" $release
+    done
     ln -s "$top"/_build/{c,upgrade} _build
     export QUORATE_PROGRAM=$copy/priv/quorate QUORATE_EBIN=$copy/_build/prod/lib/quorate/ebin
 }

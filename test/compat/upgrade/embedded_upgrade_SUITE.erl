@@ -7,9 +7,10 @@
 -include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
 
--define(LAST_RELEASE, "0.11.0").
+-define(LAST_RELEASE, "0.12.0").
 -define(NAMES, ["anna", "bert", "cleo"]).
 -define(COUNTERS, [<<"counter ", (integer_to_binary(I))/binary>> || I <- lists:seq(1, 12)]).
+-define(LOCK, <<"lock">>).
 -define(SLEEPER, <<"sleeper">>).
 %% Above the size from which a state is stored outside LMDB.
 -define(BIG, binary:copy(<<"0123456789">>, 30000)).
@@ -20,7 +21,7 @@
 %% Without volumes, each node starts on an empty disk.
 -record(plan, {context :: quorate_ct:context(),
                release :: string(),
-               version = 7 :: pos_integer(),
+               version :: pos_integer(),
                names = ?NAMES :: [string()],
                has_volumes = true :: boolean(),
                settings = [] :: [{atom(), term()}]}).
@@ -33,12 +34,14 @@ all() ->
         ++ [a_hold_outlasts_empty_disks, from_0_3, keep_size_acts_as_stay].
 
 groups() ->
-    [{Group, [], round_trips()} || Group <- [from_0_10_0, from_0_9_0, from_0_8_0, from_0_7_0]].
+    [{Group, [], round_trips()}
+     || Group <- [from_0_11_0, from_0_10_0, from_0_9_0, from_0_8_0, from_0_7_0]].
 
 round_trips() ->
     [with_volumes, without_volumes, two_nodes_with_postgres_failover,
      one_node_with_postgres_failover].
 
+init_per_group(from_0_11_0, Config) -> [{release, "0.11.0"} | Config];
 init_per_group(from_0_10_0, Config) -> [{release, "0.10.0"} | Config];
 init_per_group(from_0_9_0, Config) -> [{release, "0.9.0"} | Config];
 init_per_group(from_0_8_0, Config) -> [{release, "0.8.0"} | Config];
@@ -66,19 +69,19 @@ one_node_with_postgres_failover(Config) -> up_back_and_up(failover(["anna"], Con
 
 %% Each new node first forms a cluster of its own, whose version is above the held version.
 a_hold_outlasts_empty_disks(Config) ->
-    Plan = (plan(Config))#plan{release = "0.6.0", version = 6},
+    Plan = plan("0.6.0", Config),
     Held = hold(Plan, roll(Plan, new, ["anna"], first_cluster(Plan))),
     Upgraded = roll(Plan#plan{has_volumes = false}, new, ["bert", "cleo"], Held),
     {Nodes, _} = roll(Plan, old, ?NAMES, Upgraded),
     ?assertEqual([6], versions(Nodes)).
 
 from_0_3(Config) ->
-    Plan = (plan(Config))#plan{release = "0.3", version = 3},
+    Plan = plan("0.3", Config),
     finish(Plan, roll(Plan, new, ?NAMES, first_cluster(Plan))).
 
 %% Beside a member of 0.8.0 nothing is handed over, although a standby runs.
 keep_size_acts_as_stay(Config) ->
-    Plan = (plan(Config))#plan{release = "0.8.0"},
+    Plan = plan("0.8.0", Config),
     Keeping = Plan#plan{settings = [{on_stop, keep_size}]},
     {[Old | _] = Voters, Count} = roll(Keeping, new, ["anna", "bert"], first_cluster(Plan)),
     Standby = start(Keeping, new, "dora"),
@@ -91,9 +94,15 @@ keep_size_acts_as_stay(Config) ->
     ok = ct_fleet:await_members(Old, Voters, [Standby]),
     _ = count(Plan, [Old], Count).
 
-plan(Config) ->
-    #plan{context = ?config(context, Config),
-          release = proplists:get_value(release, Config, ?LAST_RELEASE)}.
+plan(Config) -> plan(proplists:get_value(release, Config, ?LAST_RELEASE), Config).
+
+plan(Release, Config) ->
+    #plan{context = ?config(context, Config), release = Release, version = version(Release)}.
+
+version("0.3") -> 3;
+version("0.6.0") -> 6;
+version("0.12.0") -> 8;
+version(_) -> 7.
 
 failover(Names, Config) ->
     (plan(Config))#plan{names = Names, has_volumes = false, settings = [{postgres_failover, true}]}.
@@ -232,13 +241,28 @@ fill_and_sleep(Node, Pid) ->
         end
     end).
 
-trees(#plan{release = Release})
-  when Release =:= ?LAST_RELEASE; Release =:= "0.10.0"; Release =:= "0.9.0" ->
-    [<<"tree 1">>, <<"tree 2">>, <<"tree 3">>];
-trees(#plan{}) -> [].
+trees(Plan) -> [Id || is_since(9, Plan), Id <- [<<"tree 1">>, <<"tree 2">>, <<"tree 3">>]].
 
-rooms(#plan{release = ?LAST_RELEASE}) -> [<<"room 1">>, <<"room 2">>, <<"room 3">>];
-rooms(#plan{}) -> [].
+rooms(Plan) -> [Id || is_since(11, Plan), Id <- [<<"room 1">>, <<"room 2">>, <<"room 3">>]].
+
+locks(Plan) -> [?LOCK || is_since(12, Plan)].
+
+is_since(Minor, #plan{release = Release}) ->
+    ["0", Own | _] = string:lexemes(Release, "."),
+    list_to_integer(Own) >= Minor.
+
+%% Returns the number in a lock's state, after adding one to it.
+add_under_lock(Node, Id) ->
+    quorate_ct:on(Node, fun() ->
+        {ok, #{epoch := Epoch}} = quorate:acquire_lock(Id, #{ttl => ?WAIT_MS, timeout => 30000}),
+        Count = case quorate:recover_state(Id) of
+                    {ok, Saved, _} -> Saved + 1;
+                    {error, not_found} -> 1
+                end,
+        {ok, _} = quorate:replicate_state(Id, Epoch, Count, #{seq => 1, timeout => 30000}),
+        ok = quorate:release_lock(Id, Epoch),
+        Count
+    end).
 
 %% A durable tree of one server, which waits for a timer that no `init' sets.
 create_room(Node, Id) ->
@@ -275,5 +299,6 @@ count(Plan, Nodes, Before) ->
                           {Child, quorate_ct:call(Node, quorate, call, [Child, add, ?SAVED])})
              || Id <- trees(Plan), Child <- [{Id, static}, {Id, nested}, {Id, dynamic}]],
         _ = [?assertEqual({Id, Count + 1}, {Id, take_turn(Node, Id)}) || Id <- rooms(Plan)],
+        _ = [?assertEqual({Id, Count + 1}, {Id, add_under_lock(Node, Id)}) || Id <- locks(Plan)],
         Count + 1
     end, Before, Nodes).

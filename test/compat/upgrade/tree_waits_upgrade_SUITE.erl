@@ -14,18 +14,21 @@
 
 suite() -> [{timetrap, {minutes, 3}}].
 
-all() -> [{group, with_0_11_0}, {group, old_member}, {group, with_0_10_0}, {group, with_0_9_0}].
+all() -> [{group, Group} || {Group, _, _} <- groups()].
 
 groups() ->
     Both = [options_by_rpc, a_large_tree, requested_patches_keep_their_error,
             held_timers_outlast_the_old_worker],
-    [{with_0_11_0, [], [timers_and_monitors_go_back_and_forth,
+    [{with_0_12_0, [], [timers_and_monitors_go_back_and_forth,
+                        a_durable_tree_goes_back_and_forth | Both]},
+     {with_0_11_0, [], [timers_and_monitors_go_back_and_forth,
                         a_durable_tree_goes_back_and_forth, a_postponed_timer_goes_back | Both]},
      {old_member, [], [hints_need_no_new_member]},
      {with_0_10_0, [], [timers_and_monitors_go_back_and_forth | Both]},
      {with_0_9_0, [], [what_0_9_0_could_carry_starts_there, any_other_tree_waits,
                        carry_state_lets_it_go_back | Both]}].
 
+init_per_group(with_0_12_0, Config) -> start("0.12.0", Config);
 init_per_group(with_0_11_0, Config) -> start("0.11.0", Config);
 init_per_group(old_member, Config) ->
     start("0.11.0", #{program => upgrade_release:path("0.11.0", "priv/quorate")}, Config);

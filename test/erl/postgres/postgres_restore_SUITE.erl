@@ -19,7 +19,7 @@ all() ->
      a_final_backup_and_a_merge_wait_for_the_hold, a_damaged_entry_is_a_lost_state,
      a_hold_ends_beside_a_damaged_record, nodes_of_0_8_0_prevent_the_hold,
      a_held_job_goes_back_to_0_8_0, a_held_job_goes_back_to_0_9_0, a_held_job_goes_back_to_0_10_0,
-     the_timers_of_a_tree_are_held].
+     a_held_job_goes_back_to_0_11_0, the_timers_of_a_tree_are_held].
 
 init_per_testcase(Case, Config) -> ct_database:open(Case, Config).
 
@@ -97,7 +97,9 @@ the_timers_of_a_tree_are_held(Config) ->
     ?assertEqual([ok, ok], Ask(fun(Id) -> quorate_tree:resend(Id, all) end)),
     ?assertEqual([{ok, [charge]}, {ok, [charge]}], Ask(Log)).
 
-a_pending_cutoff_survives_a_takeover(Config) -> hold_and_go_back(Config, "0.11.0").
+a_pending_cutoff_survives_a_takeover(Config) -> hold_and_go_back(Config, "0.12.0").
+
+a_held_job_goes_back_to_0_11_0(Config) -> hold_and_go_back(Config, "0.11.0").
 
 a_held_job_goes_back_to_0_10_0(Config) -> hold_and_go_back(Config, "0.10.0").
 

@@ -16,8 +16,9 @@ suite() -> [{timetrap, {seconds, 120}}].
 
 all() ->
     [the_same_checks, a_write_waits_behind_a_fence, a_promotion_behind_a_pooler,
-     members_choose_the_path, a_member_of_0_11_0_runs_on_the_schema,
-     a_member_of_0_10_0_runs_on_the_schema, a_member_of_0_9_0_runs_on_the_schema].
+     members_choose_the_path, a_member_of_0_12_0_runs_on_the_schema,
+     a_member_of_0_11_0_runs_on_the_schema, a_member_of_0_10_0_runs_on_the_schema,
+     a_member_of_0_9_0_runs_on_the_schema].
 
 %% A member creates the schema and its cluster's row, and is then stopped.
 init_per_testcase(Case, Given) ->
@@ -101,6 +102,9 @@ members_choose_the_path(Config) ->
     ?assertEqual(<<"t">>, IsShort(updated, "GRANT CREATE ON SCHEMA quorate TO quorate", [])),
     ?assertEqual(<<"f">>, IsShort(service, "", [{postgres_durability, service}])).
 
+a_member_of_0_12_0_runs_on_the_schema(Config) ->
+    ?assertEqual(<<"t">>, is_short_in("0.12.0", Config)).
+
 a_member_of_0_11_0_runs_on_the_schema(Config) ->
     ?assertEqual(<<"t">>, is_short_in("0.11.0", Config)).
 
@@ -112,6 +116,7 @@ a_member_of_0_9_0_runs_on_the_schema(Config) ->
 
 %% Helpers
 
+start(a_member_of_0_12_0_runs_on_the_schema, Config) -> upgrade_with_a_hold("0.12.0", Config);
 start(a_member_of_0_11_0_runs_on_the_schema, Config) -> upgrade_with_a_hold("0.11.0", Config);
 start(a_member_of_0_10_0_runs_on_the_schema, Config) -> upgrade_with_a_hold("0.10.0", Config);
 start(a_member_of_0_9_0_runs_on_the_schema, Config) -> upgrade_with_a_hold("0.9.0", Config);
