@@ -19,7 +19,9 @@ Developing
                             PARTITIONED=1: in partitioned tables
   make test-medium  the slower suites, the manual's examples and compatibility
   make test-all   both, and packages, upgrades, other OTP releases, load and chaos
-  make test-changed  those of them that the changes since BASE (main) can affect
+  make test-changed  those of them that the changes since BASE (main) can affect,
+                     and then `make test-races`
+  make test-races    the changed tests with PAUSES=short, and each new case alone
   make docs       writes the tables in docs/ that come from the sources
   make interop    writes test/erl/interop/README.md from what its suite sees
 
@@ -41,7 +43,8 @@ Long series
   make chaos LOCKS=1   plain nodes that use locks and states, with faults
   make chaos FORM=1    nodes that are started and connected at random, RUNS times
                        (100); SEED=n alone: that one again
-  make soak       SECS seconds or MESSAGES messages at full speed; memory stays
+  make soak       SECS seconds or MESSAGES messages at full speed, and half an hour
+                  of steady churn; memory stays; PARTS=load or growth: one of them
 
 Whether the tests detect mutations (injected bugs)
   make sim-mutations     the simulators
@@ -283,7 +286,8 @@ ifneq ($(word 2,$(filter test test-% check check-release demo demo-% bench chaos
 .NOTPARALLEL:
 endif
 
-.PHONY: test test-medium test-all test-changed test-rest check demo soak chaos bench analyzer core
+.PHONY: test test-medium test-all test-changed test-races test-rest check demo soak chaos bench
+.PHONY: analyzer core
 core: $B/libquorate_core.a
 analyzer: $(CORE_OBJECTS)
 # test/jobs.config has the jobs of each tier. They build what they alone need.
@@ -312,6 +316,10 @@ test-rest: $(TESTED)
 test-changed: $(TESTED)
 	$(Q)jobs=$$(test/runner/changed $(BASE)); echo "test-changed: $${jobs:-no further jobs}"; \
 	    [ -z "$$jobs" ] || ONLY=$$jobs $(runner) $@ medium long
+	$(Q)$(runner:run=races) $(BASE)
+# The second half of test-changed.
+test-races: $(TESTED)
+	$(Q)$(runner:run=races) $(BASE)
 check: deps-check all erl
 	$(Q)$(runner) $@ check
 .PHONY: check-release models

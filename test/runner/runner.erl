@@ -35,7 +35,7 @@ run(Title, Jobs) ->
     First = run_jobs(Jobs, Host),
     Second = run_jobs(lists:flatmap(fun reruns/1, First), Host),
     ok = runner_process:close(Host),
-    _ = os:getenv("TIMES") =:= "write" andalso runner_jobs:write_times(First),
+    _ = os:getenv("TIMES") =:= "write" andalso runner_times:write(First),
     io:format("~s: ~b jobs in ~b s, ~b s of CPU; SEED=~s~n",
               [Title, length(First), erlang:monotonic_time(second) - Start,
                round(lists:sum([Cpu || #{cpu := Cpu} <- First ++ Second])),

@@ -1,9 +1,9 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% The jobs: those that test/jobs.config lists, one for each unit test program, and one or more
-%% for each Common Test suite. test/runner/times has the usual times of those that take long.
+%% for each Common Test suite. runner_times adds their usual times.
 -module(runner_jobs).
 
--export([select/1, purposes/1, rerun/2, write_times/1]).
+-export([all/0, select/1, purposes/1, rerun/2]).
 
 -export_type([job/0]).
 
@@ -14,25 +14,25 @@
                  limit := pos_integer(), wall := number(), cpu := number(),
                  network => host, namespaces => required, packages => [string()],
                  timeouts => long | default, disk => memory | real,
-                 first => true, gets_suites => true,
+                 first => true, gets_suites => true, has_no_time => true,
                  suite => string(), part => [string()], rerun => string(),
                  subject => string(), has_chosen_cases => true, is_in_ci => true}.
 
--define(TIMES, "test/runner/times").
-%% Jobs that take fewer seconds are not recorded there.
--define(SHORT, 2).
 %% Groups with these names run on another release of OTP, as jobs of these tiers.
 -define(RELEASES, #{"otp26" => release, "otp27" => long, "otp28" => release, "otp29" => long}).
+
+-spec all() -> [job()].
+all() ->
+    {ok, Config} = file:consult(os:getenv("JOBS_CONFIG", "test/jobs.config")),
+    Listed = runner_times:add([complete(Job) || Entry <- Config, Job <- jobs(Entry, Config)]),
+    Tiered = mark(proplists:get_value(medium, Config, []), #{tier => medium}, Listed),
+    mark(proplists:get_value(ci, Config, []), #{is_in_ci => true}, Tiered).
 
 %% The jobs of these tiers, or those that ONLY, SUITE, CASE and FOLDERS name; with all that they
 %% need.
 -spec select([atom()]) -> {ok, [job()]} | {error, iodata()}.
 select(Tiers) ->
-    {ok, Config} = file:consult(os:getenv("JOBS_CONFIG", "test/jobs.config")),
-    Times = read_times(),
-    Listed = [complete(Job, Times) || Entry <- Config, Job <- jobs(Entry, Config)],
-    Tiered = mark(proplists:get_value(medium, Config, []), #{tier => medium}, Listed),
-    All = mark(proplists:get_value(ci, Config, []), #{is_in_ci => true}, Tiered),
+    All = all(),
     Words = case {words("SUITE"), words("ONLY")} of
                 {[], Only} -> Only;
                 {Suites, _} -> [filename:basename(Suite, ".erl") || Suite <- Suites]
@@ -132,7 +132,7 @@ jobs({job, Name, Job}, _) ->
     [Job#{name => Name}];
 jobs({unit_tests, Kind, #{programs := Programs} = Job}, _) ->
     Folders = words("FOLDERS"),
-    [Job#{name => Kind ++ "/" ++ Path, kind => Kind, counts => cmocka, wall => 0.5, cpu => 0.25,
+    [Job#{name => Kind ++ "/" ++ Path, kind => Kind, counts => cmocka,
           command => filename:join([os:getenv("BUILD", "_build/c"), Programs, "test/unit", Path])}
      || Source <- filelib:wildcard("**/*_test.c", "test/unit"), Path <- [filename:rootname(Source)],
         Folders =:= [] orelse lists:member(filename:dirname(Path), Folders)];
@@ -194,29 +194,8 @@ list(Key, Names) ->
 command(#{suite := Suite, part := Part} = Job) ->
     Job#{command => lists:concat(lists:join(" ", ["test/runner/suite", Suite | Part]))}.
 
-complete(#{name := Name} = Job, Times) ->
+complete(#{name := Name} = Job) ->
     Defaults = #{kind => Name, tier => test, counts => exit_code, room => shared, needs => [],
-                 limit => 900, wall => 30, cpu => 10},
+                 limit => 900},
     Limit = maps:from_list([{limit, list_to_integer(Seconds)} || Seconds <- words("LIMIT")]),
-    maps:merge(maps:merge(Defaults, Job), maps:merge(maps:get(Name, Times, #{}), Limit)).
-
-%% Usual times
-
-read_times() ->
-    {ok, Rows} = file:consult(?TIMES),
-    maps:from_list([{Name, #{wall => Wall, cpu => Cpu}} || {Name, Wall, Cpu} <- Rows]).
-
--spec write_times([runner_result:result()]) -> ok.
-write_times(All) ->
-    %% A job that was skipped says nothing about its time.
-    Results = [Result || #{passed := Passed, skipped := Skipped} = Result <- All,
-                         Passed > 0 orelse Skipped =:= []],
-    Measured = [{Name, #{wall => max(0.1, Wall), cpu => Cpu}}
-                || #{job := #{name := Name, counts := Counts}, wall := Wall, cpu := Cpu,
-                     failed := []} <- Results, Counts =/= cmocka orelse Wall >= ?SHORT],
-    Kept = maps:without([Name || #{job := #{name := Name}, failed := []} <- Results], read_times()),
-    file:write_file(?TIMES,
-                    ["%% {Job, WallSeconds, CpuSeconds}, written by `make test TIMES=write'.\n"
-                     | [io_lib:format("{~p, ~.1f, ~.1f}.~n", [Name, Wall, Cpu])
-                        || {Name, #{wall := Wall, cpu := Cpu}}
-                               <- lists:sort(Measured ++ maps:to_list(Kept))]]).
+    maps:merge(maps:merge(Defaults, Job), Limit).

@@ -5,7 +5,7 @@
 -module(runner_suite).
 -behaviour(gen_event).
 
--export([main/1, results/1]).
+-export([main/1, results/1, print_cases/1]).
 -export([init/2, post_groups/2, post_all/3, pre_init_per_testcase/4, pre_end_per_testcase/4,
          post_end_per_testcase/5]).
 -export([init/1, handle_event/2, handle_call/2]).
@@ -54,6 +54,20 @@ results(Log) ->
 
 file(Log) ->
     filename:join(filename:rootname(Log), "results").
+
+-spec print_cases([string()]) -> no_return().
+print_cases([Suite]) ->
+    Module = list_to_atom(Suite),
+    All = Module:all(),
+    Groups = [Group || erlang:function_exported(Module, groups, 0), Group <- Module:groups()],
+    _ = [io:format("~s~n", [Case]) || Case <- lists:uniq(cases(All ++ Groups))],
+    halt(0).
+
+cases(Entries) when is_list(Entries) -> lists:flatmap(fun cases/1, Entries);
+cases(Case) when is_atom(Case) -> [Case];
+cases({testcase, Case, _}) -> [Case];
+cases(Reference) when element(1, Reference) =:= group -> [];
+cases({_Group, _Properties, Entries}) -> cases(Entries).
 
 %% The hook
 
