@@ -231,6 +231,7 @@ delete(Entries) ->
                           true = exit(Leader, kill),
                           ok = quorate_checkpoint_health:forget(Id),
                           ok = quorate_deployment_table:forget(Id),
+                          ok = quorate_server_table:forget(Id, Leader),
                           ok = quorate_node_table:delete(Id, Leader)
                   end, Entries).
 

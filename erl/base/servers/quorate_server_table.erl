@@ -10,7 +10,7 @@
 -module(quorate_server_table).
 -compile({no_auto_import, [now/0]}).
 
--export([new/0, add/2, delete/1, put_empty/2, empty/1, put_wait/2, wait/1]).
+-export([new/0, add/2, delete/1, forget/2, put_empty/2, empty/1, put_wait/2, wait/1]).
 -export([put_passed/2, passed/2, put_firing/2, process/1, has_crashed/1, use/2, uses/0]).
 -export([put_options/3, reclaimable/0]).
 -export([scope/0, adopt_scope/1, put_scope/2, scope_users/1, delete_scope/1, has_flag/1]).
@@ -57,12 +57,17 @@ add(Id, IsEmpty) ->
                      end,
     true = ets:insert(?TABLE, #row{id = Id, pid = self(), leader = Leader, is_empty = IsEmpty,
                                    start = Start, fatal = Fatal, use = quorate_server_use:new()}),
-    ok = sweep(),
     Start.
 
 -spec delete(quorate:id()) -> ok.
 delete(Id) ->
     true = ets:match_delete(?TABLE, #row{id = Id, pid = self(), _ = '_'}),
+    ok.
+
+%% @doc After the end of a sandbox, whose server leaves its row behind if it is killed.
+-spec forget(quorate:id(), Leader :: pid()) -> ok.
+forget(Id, Leader) ->
+    true = ets:match_delete(?TABLE, #row{id = Id, leader = Leader, _ = '_'}),
     ok.
 
 -spec process(quorate:id()) -> pid() | none.
@@ -268,15 +273,6 @@ traits(_, _) ->
 
 policy(#{isolation := Policy}) -> quorate_policy:parse(Policy);
 policy(_) -> none.
-
-%% A killed server leaves its row behind. On average each start checks one row.
-sweep() ->
-    case erlang:phash2(make_ref(), max(1, ets:info(?TABLE, size))) of
-        0 -> lists:foreach(fun(Row) -> true = ets:delete_object(?TABLE, Row) end,
-                           [Row || #row{leader = Leader} = Row <- ets:tab2list(?TABLE),
-                                   not is_process_alive(Leader)]);
-        _ -> ok
-    end.
 
 related(Key) ->
     case get(Key) of

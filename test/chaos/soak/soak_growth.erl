@@ -6,17 +6,22 @@
 -module(soak_growth).
 
 -export([main/1]).
--export([fill_names/1, churn/3, node_parts/0]).
+-export([fill/2, churn/3, node_parts/0]).
 
 -define(NAMES, ["a", "b", "c"]).
 -define(BYTES_MAX, 1.0).
 -define(ROUND_MS, 30000).
 %% At the end of a round, for idle processes to exit and for the sample.
--define(QUIET_MS, 3000).
+-define(QUIET_MS, 5000).
 %% Workers remember the sandboxes that have ended for ten minutes, and a little longer.
 -define(WARM_UP_S, 720).
 -define(ROUNDS_MIN, 16).
+%% Several parts rise and fall, like the log between two snapshots. Their least size in this many
+%% rounds counts.
+-define(WINDOW, 4).
+-define(HEAP_SAMPLE_MS, 200).
 -define(FREED_NAMES, 65536).
+-define(DECISIONS, 25000).
 -define(FILLERS, 32).
 -define(CALL_MS, 600000).
 %% Bounded tables look like a leak until they are full (docs/reference/limits.md).
@@ -44,7 +49,8 @@ run(#{work := Work} = Context, Seconds, Rate, Preload) ->
     ok = ct_nodes:connect(Nodes),
     true = ct_nodes:await_one(Nodes),
     _ = [ok = quorate_ct:call(Node, ct_churn, prepare, []) || Node <- Nodes],
-    ok = quorate_ct:call(hd(Nodes), ?MODULE, fill_names, [?FREED_NAMES], ?CALL_MS),
+    _ = [ok = quorate_ct:call(hd(Nodes), ?MODULE, fill, Arguments, ?CALL_MS)
+         || Arguments <- [[name, ?FREED_NAMES], [empty_sandbox, ?DECISIONS]]],
     PerSet = lists:sum([ct_churn:operations(Kind) || Kind <- ct_churn:kinds()]),
     Sets = max(1, Rate * ?ROUND_MS div 1000 div PerSet div length(Nodes)),
     PerRound = Sets * PerSet * length(Nodes),
@@ -61,10 +67,17 @@ round(Work, Nodes, Round, Sets) ->
         Arguments = [First, Sets, (?ROUND_MS - ?QUIET_MS) div Sets],
         ok = quorate_ct:call(Node, ?MODULE, churn, Arguments, ?CALL_MS)
     end,
-    ok = await([spawn_monitor(fun() -> Churn(Place, Node) end)
-                || {Place, Node} <- lists:enumerate(Nodes)]),
+    Churns = [spawn_monitor(fun() -> Churn(Place, Node) end)
+              || {Place, Node} <- lists:enumerate(Nodes)],
+    Heaps = [begin
+                 timer:sleep(?HEAP_SAMPLE_MS),
+                 [{Name, member_parts(Work, Name)} || Name <- ?NAMES]
+             end || _ <- lists:seq(1, (?ROUND_MS - ?QUIET_MS) div ?HEAP_SAMPLE_MS)],
+    ok = await(Churns),
     timer:sleep(max(?QUIET_MS, Ends - erlang:monotonic_time(millisecond))),
-    Members = [{{member, Name}, member_parts(Work, Name)} || Name <- ?NAMES],
+    Members = [{{member, Name}, least([member_parts(Work, Name)
+                                       | proplists:get_all_values(Name, lists:append(Heaps))])}
+               || Name <- ?NAMES],
     Workers = [{{node, Name}, quorate_ct:call(Node, ?MODULE, node_parts, [])}
                || #{name := Name} = Node <- Nodes],
     Sample = maps:from_list(Members ++ Workers),
@@ -80,6 +93,10 @@ member_parts(Work, Name) ->
 
 total(Parts) -> lists:sum(maps:values(Parts)).
 
+%% A part that some samples lack has had the size 0.
+least([First | _] = Samples) ->
+    maps:map(fun(Key, _) -> lists:min([maps:get(Key, Parts, 0) || Parts <- Samples]) end, First).
+
 %% The verdict
 
 judge(Samples) when length(Samples) < ?ROUNDS_MIN ->
@@ -94,7 +111,9 @@ judge([{_, First} | _] = Samples) ->
     end.
 
 %% Each part has its own line, so that the steps of one don't drown the slope of another.
-report({Kind, Name}, Series) ->
+report({Kind, Name}, Rounds) ->
+    Series = [{X, least([Parts || {_, Parts} <- lists:sublist(Rounds, I, ?WINDOW)])}
+              || {I, {X, _}} <- lists:enumerate(Rounds), I + ?WINDOW - 1 =< length(Rounds)],
     Keys = lists:usort(lists:append([maps:keys(Parts) || {_, Parts} <- Series])),
     Slopes = [{slope([{X, maps:get(Key, Parts, 0)} || {X, Parts} <- Series]), Key} || Key <- Keys],
     Sum = lists:sum([Slope || {Slope, _} <- Slopes]),
@@ -111,11 +130,12 @@ slope(Points) ->
 
 %% On a node
 
-%% Members remember this many freed names.
--spec fill_names(pos_integer()) -> ok.
-fill_names(Count) ->
+%% Members remember freed names and placement decisions. The churn would take long to fill these
+%% tables.
+-spec fill(name | empty_sandbox, pos_integer()) -> ok.
+fill(Kind, Count) ->
     Fill = fun(Filler) ->
-        _ = [ok = ct_churn:life(name, (1 bsl 30) + I) || I <- lists:seq(Filler, Count, ?FILLERS)],
+        _ = [ok = ct_churn:life(Kind, (1 bsl 30) + I) || I <- lists:seq(Filler, Count, ?FILLERS)],
         ok
     end,
     await([spawn_monitor(fun() -> Fill(Filler) end) || Filler <- lists:seq(1, ?FILLERS)]).

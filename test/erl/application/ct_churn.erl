@@ -30,7 +30,7 @@ operations(Kind) ->
                     flag => 2, status => 2}).
 
 %% Runs in a new process, as a web request would. `I' must not repeat in the cluster.
--spec life(kind(), pos_integer()) -> ok.
+-spec life(kind() | empty_sandbox, pos_integer()) -> ok.
 life(Kind, I) ->
     {_, Ref} = spawn_monitor(fun() -> ok = live(Kind, I) end),
     receive {'DOWN', Ref, process, _, Reason} -> normal = Reason, ok
@@ -39,8 +39,8 @@ life(Kind, I) ->
 
 %% The subscriber exits while its relay is looking for the deleted server.
 live(server, I) ->
-    Server = {ct_churn_server, I},
-    Add = fun() -> call(Server, {add, {ct_churn_server, -(I rem ?ACCOUNTS)}}) end,
+    Server = {ct_churn_server, key(I)},
+    Add = fun() -> call(Server, {add, {ct_churn_server, id("account", I rem ?ACCOUNTS)}}) end,
     1 = Add(),
     {ok, _} = quorate_server:subscribe(Server, ?WAIT),
     ok = await_work(Server, 1),
@@ -51,7 +51,7 @@ live(server, I) ->
     ok = await_work(Server, 2),
     quorate_server:delete(Server, ?WAIT_MS);
 live(stream, I) ->
-    Server = {ct_churn_server, I},
+    Server = {ct_churn_server, key(I)},
     ok = call(Server, {stream, self()}),
     Job = receive {streaming, Pid} -> Pid end,
     {ok, _} = quorate_server:subscribe(Server, #{replay => true, timeout => ?WAIT_MS}),
@@ -59,10 +59,10 @@ live(stream, I) ->
     {ok, _} = quorate_server:peek(Server, ?WAIT),
     quorate_server:delete(Server, ?WAIT_MS);
 live(tree, I) ->
-    Id = "room:" ++ integer_to_list(I),
+    Id = id("room", I),
     Name = {via, quorate_tree, Id},
-    {ok, _} = quorate_supervisor:start_child(?MODULE, #{start => {ct_churn_room, start_link, [I]},
-                                                        restart => transient}),
+    Child = #{start => {ct_churn_room, start_link, [key(I)]}, restart => transient},
+    {ok, _} = quorate_supervisor:start_child(?MODULE, Child),
     ok = gen_server:cast(Name, move),
     2 = gen_server:call(Name, move, ?WAIT_MS),
     ok = sleep(Id),
@@ -76,6 +76,9 @@ live(sandbox, I) ->
     ok = move(Id, any_node(I)),
     {ok, {ok, 2}} = quorate:call(Id, add, ?WAIT_MS),
     quorate:stop_sandbox(Id);
+live(empty_sandbox, I) ->
+    {ok, _} = quorate:create_sandbox(id("counter", I), ct_counter:spec(), ?WAIT),
+    quorate:stop_sandbox(id("counter", I));
 live(lock, I) ->
     Id = id("lock", I),
     {ok, #{epoch := Epoch}} = quorate:acquire_lock(Id, #{ttl => ?WAIT_MS, timeout => ?WAIT_MS}),
@@ -127,7 +130,10 @@ move(Id, Node) ->
     {ok, _} = quorate_ct:retry(move, [moving], fun() -> quorate:move_sandbox(Id, Node, ?WAIT) end),
     ok.
 
-id(Kind, I) -> iolist_to_binary([Kind, $/, integer_to_list(I)]).
+id(Kind, I) -> iolist_to_binary([Kind, $:, key(I)]).
+
+%% Of 16 lengths, so that the rounding of heap blocks wastes the same in any mix of lives.
+key(I) -> iolist_to_binary([integer_to_list(I) | lists:duplicate(erlang:phash2(I, 16), $-)]).
 
 any_node(I) ->
     Nodes = lists:sort([node() | nodes()]),

@@ -6,8 +6,8 @@
 -export([start_link/1]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 
-start_link(I) ->
-    gen_server:start_link({via, quorate_tree, "room:" ++ integer_to_list(I)}, ?MODULE, [], []).
+start_link(Key) ->
+    gen_server:start_link({via, quorate_tree, <<"room:", Key/binary>>}, ?MODULE, [], []).
 
 init([]) -> {ok, #{board => ets:new(board, []), players => []}}.
 

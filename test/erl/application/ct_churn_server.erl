@@ -3,8 +3,11 @@
 -module(ct_churn_server).
 -behaviour(quorate_server).
 
--export([init/1, handle_call/3, handle_cast/2, handle_async/3, handle_timer/3]).
+-export([options/0, init/1, handle_call/3, handle_cast/2, handle_async/3, handle_timer/3]).
 -export([work/0, stream/1]).
+
+%% A deleted server stays until its request ids have expired, and it has been idle.
+options() -> #{keep_request_ids => 2000, sleep_after => 1000}.
 
 init(_) -> {ok, #{adds => 0, jobs => 0, timers => 0, credits => 0}}.
 

@@ -1,8 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% Before 25.3, OTP never frees an alias that is active when its process exits (OTP-18496). So none
-%% of Quorate's processes may end with one in ordinary use. test/chaos/soak looks for all other
-%% growth.
--module(aliases_SUITE).
+%% What ordinary use must not leave behind on a node. Before 25.3, OTP never frees an alias that is
+%% active when its process exits (OTP-18496). test/chaos/soak looks for all other growth.
+-module(leaks_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
 -include("quorate_test.hrl").
@@ -14,10 +13,10 @@
 
 suite() -> [{timetrap, {minutes, 3}}].
 
-all() -> [churn_leaves_no_alias, calls_that_time_out_leave_no_alias, the_start_names_a_leaking_otp].
+all() -> [churn_leaves_nothing, calls_that_time_out_leave_no_alias, the_start_names_a_leaking_otp].
 
 init_per_suite(Config) ->
-    Context = quorate_ct:start(aliases),
+    Context = quorate_ct:start(leaks),
     Nodes = [ct_nodes:run_application(ct_nodes:boot(Context, Name, #{args => ["+Muatags", "true"]}),
                                       []) || Name <- ["a", "b"]],
     ok = ct_nodes:connect(Nodes),
@@ -27,7 +26,7 @@ init_per_suite(Config) ->
 
 end_per_suite(Config) -> quorate_ct:stop(?config(context, Config), ?config(priv_dir, Config)).
 
-churn_leaves_no_alias(Config) ->
+churn_leaves_nothing(Config) ->
     [Node | _] = Nodes = ?config(nodes, Config),
     Live = fun(Kind, Count) ->
         _ = [ok = quorate_ct:call(Node, ct_churn, life, [Kind, erlang:unique_integer([positive])])
@@ -37,7 +36,9 @@ churn_leaves_no_alias(Config) ->
     [begin
          ok = Live(Kind, ?LIVES div 3),
          leaves_no_alias(Kind, Nodes, fun() -> Live(Kind, ?LIVES) end)
-     end || Kind <- ct_churn:kinds()].
+     end || Kind <- ct_churn:kinds()],
+    %% Each server has been deleted, or falls asleep.
+    ?awaitMatch([[], []], [quorate_ct:call(Each, quorate_server_table, uses, []) || Each <- Nodes]).
 
 %% Each call comes from a new process, and so has a carrier.
 calls_that_time_out_leave_no_alias(Config) ->
