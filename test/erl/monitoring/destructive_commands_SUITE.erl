@@ -99,7 +99,7 @@ at_terminal(Config, Confirm, Words, Answer) ->
     Env = [{"QUORATE_CONFIRM", Confirm}, {"QUORATE_COOKIE_FILE", filename:join(Work, "cookie")},
            {"QUORATE_TARGET", lists:concat([Node, "=127.0.0.1:", Port])},
            {"QUORATE_TIMEOUT", "30s"}],
-    %% `script' stops itself when its child is stopped, as by PAUSES. So the shell must stay between.
+    %% `script' stops itself if its child is stopped, as by PAUSES, so a shell stays in between.
     Command = lists:concat(["'", quorate_ct:program(), "' ", Words, "; exit $?"]),
     {Status, Screen, _} =
         quorate_ct:run(Context, "/bin/sh",
