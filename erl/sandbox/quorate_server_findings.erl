@@ -19,16 +19,11 @@
 -callback report(quorate:id(), kind(), binary() | earlier) -> ok.
 -callback clear(quorate:id(), kind()) -> ok.
 
--type kind() :: tree | set_aside | left_out | skipped | lossy | not_durable | init_skipped
-              | timer | load | work | held | projection | replaced | horizon | hung | hung_job
-              | transaction | late | waiting | tree_timer
-              | start. % kept by quorate_start_failures
+%% A key of kinds/0, or `start', which quorate_start_failures keeps.
+-type kind() :: atom().
 %% Where the check of each table continues.
 -type positions() :: #{kind() => quorate:id()} | resting.
 
--define(KINDS, [tree, set_aside, left_out, skipped, lossy, not_durable, init_skipped,
-                timer, load, work, held, projection, replaced, horizon, hung, hung_job,
-                transaction, late, waiting, tree_timer]).
 -define(ENTRIES_MAX, 10000).
 -define(EXAMPLES, 3).
 -define(CHECK_MS, 1000).
@@ -36,10 +31,33 @@
 %% For a sleeping server. Twice the longest pause of a failing timer.
 -define(KEEP_MS, 7200000).
 
+%% Each kind has a table, and the finding that it adds to. `waiting' is no finding.
+kinds() ->
+    #{timer => {quorate_timers_failing, timers_failing},
+      tree_timer => {quorate_tree_timers_failing, timers_failing}, % not counted by server module
+      load => {quorate_servers_not_loading, servers_not_loading},
+      work => {quorate_work_failing, work_failing},
+      held => {quorate_work_held, work_held},
+      projection => {quorate_projections_lagging, projections_lagging},
+      replaced => {quorate_work_replaced, work_replaced},
+      horizon => {quorate_request_horizon_ahead, request_horizon_ahead},
+      hung => {quorate_servers_hung, servers_hung},
+      hung_job => {quorate_jobs_hung, jobs_hung},
+      transaction => {quorate_steps_in_transactions, steps_in_transactions},
+      late => {quorate_work_late, work_late},
+      tree => {quorate_trees_not_carried, trees_not_carried},
+      set_aside => {quorate_tree_states_set_aside, tree_states_set_aside},
+      left_out => {quorate_tree_parts_left_out, tree_parts_left_out},
+      skipped => {quorate_code_change_skipped, code_change_skipped},
+      init_skipped => {quorate_tree_init_skipped, tree_init_skipped},
+      lossy => {quorate_checkpoints_lose_state, checkpoints_lose_state},
+      not_durable => {quorate_trees_not_durable, trees_not_durable},
+      waiting => {quorate_work_waiting, none}}.
+
 %% @doc Creates the tables. The calling process owns them.
 -spec new() -> ok.
 new() ->
-    _ = [ets:new(table(Kind), [named_table, public, ordered_set]) || Kind <- ?KINDS],
+    _ = [ets:new(table(Kind), [named_table, public, ordered_set]) || Kind <- maps:keys(kinds())],
     ok = quorate_tree_hint_table:new(),
     quorate_boot_failures:new().
 
@@ -95,26 +113,12 @@ list(Kind) -> ets:select(table(Kind), [{{'$1', '$2', '_', '_'}, [], [{{'$1', '$2
 %% ids with their reasons.
 -spec summary() -> #{Finding :: atom() => {pos_integer(), [{quorate:id(), binary()}]}}.
 summary() ->
-    maps:from_list([{Key, Problem}
-                    || {Key, Kind} <- [{timers_failing, [timer, tree_timer]},
-                                       {servers_not_loading, load},
-                                       {work_failing, work}, {work_held, held},
-                                       {projections_lagging, projection},
-                                       {trees_not_carried, tree},
-                                       {tree_states_set_aside, set_aside},
-                                       {tree_parts_left_out, left_out},
-                                       {code_change_skipped, skipped},
-                                       {tree_init_skipped, init_skipped},
-                                       {checkpoints_lose_state, lossy},
-                                       {trees_not_durable, not_durable},
-                                       {request_horizon_ahead, horizon},
-                                       {work_replaced, replaced}, {servers_hung, hung},
-                                       {work_late, late},
-                                       {jobs_hung, hung_job}, {steps_in_transactions, transaction}],
-                       {_, [_ | _]} = Problem <- [problem(Kind)]]
-                   ++ maps:to_list(quorate_start_failures:summary())
-                   ++ maps:to_list(quorate_tree_hint_table:summary())
-                   ++ maps:to_list(quorate_boot_failures:summary())).
+    Found = [{Key, Problem} || {_, {Table, Key}} <- lists:sort(maps:to_list(kinds())), Key =/= none,
+                               {_, [_ | _]} = Problem <- [problem(Table)]],
+    lists:foldl(fun add_problem/2, #{},
+                Found ++ maps:to_list(quorate_start_failures:summary())
+                ++ maps:to_list(quorate_tree_hint_table:summary())
+                ++ maps:to_list(quorate_boot_failures:summary())).
 
 -spec init([]) -> {ok, positions()}.
 init([]) ->
@@ -131,45 +135,27 @@ handle_cast(_, Positions) -> {noreply, Positions}.
 -spec handle_info(term(), positions()) -> {noreply, positions()}.
 handle_info(check, #{} = Positions) ->
     Next = [{Kind, check(table(Kind), maps:get(Kind, Positions, <<>>), ?CHECKED_MAX)}
-            || Kind <- ?KINDS],
+            || Kind <- maps:keys(kinds())],
     {noreply, check_later(maps:from_list(Next))};
 handle_info(_, Positions) ->
     {noreply, Positions}.
 
 %% Internals
 
-problem([_ | _] = Kinds) ->
-    {Counts, Examples} = lists:unzip(lists:map(fun problem/1, Kinds)),
-    {lists:sum(Counts), lists:sublist(lists:append(Examples), ?EXAMPLES)};
-problem(Kind) ->
-    case ets:select(table(Kind), [{{'$1', '$2', '_', '_'}, [], [{{'$1', '$2'}}]}], ?EXAMPLES) of
-        {First, _} -> {max(length(First), ets:info(table(Kind), size)), First};
+problem(Table) ->
+    case ets:select(Table, [{{'$1', '$2', '_', '_'}, [], [{{'$1', '$2'}}]}], ?EXAMPLES) of
+        {First, _} -> {max(length(First), ets:info(Table, size)), First};
         '$end_of_table' -> {0, []}
     end.
 
-table(tree) -> quorate_trees_not_carried;
-table(set_aside) -> quorate_tree_states_set_aside;
-table(left_out) -> quorate_tree_parts_left_out;
-table(skipped) -> quorate_code_change_skipped;
-table(init_skipped) -> quorate_tree_init_skipped;
-table(lossy) -> quorate_checkpoints_lose_state;
-table(not_durable) -> quorate_trees_not_durable;
-table(timer) -> quorate_timers_failing;
-table(tree_timer) -> quorate_tree_timers_failing; % not counted by server module
-table(work) -> quorate_work_failing;
-table(held) -> quorate_work_held;
-table(projection) -> quorate_projections_lagging;
-table(replaced) -> quorate_work_replaced;
-table(horizon) -> quorate_request_horizon_ahead;
-table(hung) -> quorate_servers_hung;
-table(hung_job) -> quorate_jobs_hung;
-table(transaction) -> quorate_steps_in_transactions;
-table(late) -> quorate_work_late;
-table(waiting) -> quorate_work_waiting;
-table(load) -> quorate_servers_not_loading.
+add_problem({Key, {Count, Examples}}, Summary) ->
+    {Before, Earlier} = maps:get(Key, Summary, {0, []}),
+    Summary#{Key => {Before + Count, lists:sublist(Earlier ++ Examples, ?EXAMPLES)}}.
+
+table(Kind) -> element(1, map_get(Kind, kinds())).
 
 check_later(Positions) ->
-    case lists:all(fun(Kind) -> ets:info(table(Kind), size) =:= 0 end, ?KINDS) of
+    case lists:all(fun(Kind) -> ets:info(table(Kind), size) =:= 0 end, maps:keys(kinds())) of
         true -> resting;
         false -> _ = erlang:send_after(?CHECK_MS, self(), check), Positions
     end.

@@ -132,10 +132,11 @@ static void print_checks(void)
 #define CRITICAL "critical"
 #define CHECK(name, scope, severity, patience_ms, meaning, action, advice) \
     print_check(#name, #scope, severity, meaning, action, advice);
+#define SHARE(name, function, ...) CHECK(name, __VA_ARGS__)
 
     (void)printf("| name | severity | seen by | meaning | what Quorate does | "
                  "what you can do |\n|---|---|---|---|---|---|\n");
-    CHECK_TABLE(CHECK)
+    CHECK_TABLE(CHECK, SHARE)
 }
 
 static const struct {

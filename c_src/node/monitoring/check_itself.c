@@ -43,7 +43,7 @@ void check_audit_log_failing(const struct node *node, struct findings *findings)
 
 void check_log_blocked(const struct node *node, struct findings *findings)
 {
-    const struct agent *agent;
+    struct reported_problem problem;
     size_t position = 0;
     uint64_t dropped;
 
@@ -51,13 +51,9 @@ void check_log_blocked(const struct node *node, struct findings *findings)
         findings_add(findings, node->self->name, "%llu lines are dropped",
                      (unsigned long long)dropped);
     }
-    while ((agent = agents_next(node, &position)) != NULL) {
-        uint64_t count = agent->problems[PROBLEM_LOG_BLOCKED].count;
-
-        if (agent->link != NULL && count > 0) {
-            findings_add(findings, agent->worker, "%llu lines are dropped",
-                         (unsigned long long)count - 1);
-        }
+    while (problems_next(node, "log_blocked", &position, &problem)) {
+        findings_add(findings, problem.worker, "%llu lines are dropped",
+                     (unsigned long long)problem.count - 1);
     }
 }
 

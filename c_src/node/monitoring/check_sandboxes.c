@@ -289,45 +289,6 @@ void check_budget_exceeded(const struct node *node, struct findings *findings)
     }
 }
 
-static void add_problem(struct findings *findings, struct bytes about,
-                        const struct worker_problem *problem)
-{
-    if (problem != NULL && problem->count > 0) {
-        findings_add(findings, about, "count: %llu, for example %s",
-                     (unsigned long long)problem->count, problem->example);
-    }
-}
-
-static void add_worker_problems(const struct node *node,
-                                struct findings *findings,
-                                enum worker_problem_kind kind)
-{
-    const struct agent *agent;
-    size_t position = 0;
-
-    while ((agent = agents_next(node, &position)) != NULL) {
-        add_problem(findings, agent->worker,
-                    agent->link == NULL ? NULL : &agent->problems[kind]);
-    }
-}
-
-void check_checkpoints_failing(const struct node *node,
-                               struct findings *findings)
-{
-    add_worker_problems(node, findings, PROBLEM_CHECKPOINTS_FAILING);
-}
-
-void check_checkpoints_incomplete(const struct node *node,
-                                  struct findings *findings)
-{
-    add_worker_problems(node, findings, PROBLEM_CHECKPOINTS_INCOMPLETE);
-}
-
-void check_workers_apart(const struct node *node, struct findings *findings)
-{
-    add_worker_problems(node, findings, PROBLEM_WORKERS_APART);
-}
-
 void check_worker_unreachable(const struct node *node,
                               struct findings *findings)
 {
@@ -349,46 +310,12 @@ void check_worker_unreachable(const struct node *node,
 void check_final_checkpoints_missing(const struct node *node,
                                      struct findings *findings)
 {
-    add_problem(findings, bytes_of(NULL, 0), workers_missing_checkpoints(node));
-}
+    const struct worker_problem *missing = workers_missing_checkpoints(node);
 
-static void add_servers(struct findings *findings, const struct agent *agent,
-                        const struct server_problem *problem, const char *noun)
-{
-    for (size_t i = 0; agent->link != NULL && i < problem->example_count; i++) {
-        if (problem->count > problem->example_count) {
-            findings_add(findings, agent->worker, "%s, among %llu %s",
-                         problem->examples[i],
-                         (unsigned long long)problem->count, noun);
-        } else {
-            findings_add(findings, agent->worker, "%s", problem->examples[i]);
-        }
+    if (missing != NULL && missing->count > 0) {
+        findings_add(findings, bytes_of(NULL, 0), "count: %llu, for example %s",
+                     (unsigned long long)missing->count, missing->example);
     }
-}
-
-static void add_server_problems(const struct node *node,
-                                struct findings *findings,
-                                enum server_problem_kind kind)
-{
-    const struct agent *agent;
-    size_t position = 0;
-
-    while ((agent = agents_next(node, &position)) != NULL) {
-        add_servers(findings, agent, &agent->servers[kind],
-                    kind == STATES_NOT_STARTING || kind == SERVERS_WORK_LATE
-                        ? "sandboxes"
-                        : "servers");
-    }
-}
-
-void check_timers_failing(const struct node *node, struct findings *findings)
-{
-    add_server_problems(node, findings, SERVERS_TIMERS_FAILING);
-}
-
-void check_work_failing(const struct node *node, struct findings *findings)
-{
-    add_server_problems(node, findings, SERVERS_WORK_FAILING);
 }
 
 void check_jobs_failed(const struct node *node, struct findings *findings)
@@ -404,61 +331,6 @@ void check_jobs_failed(const struct node *node, struct findings *findings)
             module->servers == 1 ? "server" : "servers",
             sandboxes_label(&(struct sandbox){.id = module->name}).text);
     }
-}
-
-void check_work_held(const struct node *node, struct findings *findings)
-{
-    add_server_problems(node, findings, SERVERS_WORK_HELD);
-}
-
-void check_request_horizon_ahead(const struct node *node,
-                                 struct findings *findings)
-{
-    add_server_problems(node, findings, SERVERS_HORIZON_AHEAD);
-}
-
-void check_work_replaced(const struct node *node, struct findings *findings)
-{
-    add_server_problems(node, findings, SERVERS_WORK_REPLACED);
-}
-
-void check_projections_lagging(const struct node *node,
-                               struct findings *findings)
-{
-    add_server_problems(node, findings, SERVERS_PROJECTIONS_LAGGING);
-}
-
-void check_states_not_starting(const struct node *node,
-                               struct findings *findings)
-{
-    add_server_problems(node, findings, STATES_NOT_STARTING);
-}
-
-void check_servers_not_loading(const struct node *node,
-                               struct findings *findings)
-{
-    add_server_problems(node, findings, SERVERS_NOT_LOADING);
-}
-
-void check_jobs_hung(const struct node *node, struct findings *findings)
-{
-    add_server_problems(node, findings, SERVERS_JOBS_HUNG);
-}
-
-void check_steps_in_transactions(const struct node *node,
-                                 struct findings *findings)
-{
-    add_server_problems(node, findings, SERVERS_STEPS_IN_TRANSACTIONS);
-}
-
-void check_work_late(const struct node *node, struct findings *findings)
-{
-    add_server_problems(node, findings, SERVERS_WORK_LATE);
-}
-
-void check_servers_hung(const struct node *node, struct findings *findings)
-{
-    add_server_problems(node, findings, SERVERS_HUNG);
 }
 
 void check_server_calls_raising(const struct node *node,

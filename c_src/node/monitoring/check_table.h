@@ -9,6 +9,10 @@
  *   name; scope; severity; how long a problem must last before it is reported,
  *   in ms; its meaning; what Quorate does about it; what the user can do
  *
+ * A row SHARE has the name of its function after its own. That function serves
+ * several checks, and goes by the name of the row. So a finding that workers
+ * report under its name needs only a row (check_reported.c).
+ *
  *   CLUSTER  every member can see it
  *   MEMBER   only the member itself can see it, and tells the others
  *   BOTH     concerns the member, and so the cluster as it sees it
@@ -21,7 +25,7 @@
 
 /* Its preprocessor expands arguments too early. */
 /* cppcheck-suppress preprocessorErrorDirective */
-#define CHECK_TABLE(CHECK)                                                     \
+#define CHECK_TABLE(CHECK, SHARE)                                              \
     CHECK(no_quorum, BOTH, CRITICAL, 0,                                        \
           "This member can't reach a majority that accepts changes.",          \
           "Calls return `no_quorum`. Workers stop their sandboxes when their " \
@@ -358,7 +362,7 @@
           "times and the expiry of certificates do.",                          \
           "Check the time synchronization of both hosts: "                     \
           "`timedatectl`.")                                                    \
-    CHECK(workers_apart, MEMBER, WARNING, 0,                                   \
+    SHARE(workers_apart, reported_count, MEMBER, WARNING, 0,                   \
           "This worker keeps failing to connect to other workers.",            \
           "Calls between them fail, and messages and limited jobs wait.",      \
           "Open the ports of Erlang's distribution between the nodes, and "    \
@@ -563,7 +567,7 @@
           "restarted, or is stopped.",                                         \
           "`quorate violations` shows the values. Fix the sandbox, or raise "  \
           "its budget.")                                                       \
-    CHECK(servers_not_loading, MEMBER, WARNING, 0,                             \
+    SHARE(servers_not_loading, reported_servers, MEMBER, WARNING, 0,           \
           "A server can't load its state or its module.",                      \
           "Its calls and timers fail, and each tries to load it again. The "   \
           "saved state stays as it is.",                                       \
@@ -576,12 +580,12 @@
           "The view Servers of the dashboard has the latest exceptions, "      \
           "and the logs of the workers have their messages. Fix the "          \
           "callback, or whatever it depends on.")                              \
-    CHECK(servers_hung, MEMBER, WARNING, 0,                                    \
+    SHARE(servers_hung, reported_servers, MEMBER, WARNING, 0,                  \
           "A callback of a server has not returned for over a minute.",        \
           "The server's calls, timers and jobs wait.",                         \
           "The log of the worker says where it is. Move slow work into a "     \
           "job. Killing the server's process restarts it.")                    \
-    CHECK(work_late, MEMBER, WARNING, 0,                                       \
+    SHARE(work_late, reported_sandboxes, MEMBER, WARNING, 0,                   \
           "A timer or a job is more than two minutes late on this worker.",    \
           "It stays stored, and runs once its sandbox handles messages and "   \
           "can save again.",                                                   \
@@ -595,7 +599,7 @@
           "started.",                                                          \
           "Look at the other findings. `quorate sandbox show ID` names the "   \
           "worker; find out what the start waits for there.")                  \
-    CHECK(timers_failing, MEMBER, WARNING, 0,                                  \
+    SHARE(timers_failing, reported_timers, MEMBER, WARNING, 0,                 \
           "A timer of a server or a tree has failed three times in a row.",    \
           "A server repeats it after pauses of up to an hour, and so does a "  \
           "tree with the setting `tree_retry_timers`. Other trees set it "     \
@@ -603,7 +607,7 @@
           "The log of the worker has the whole error. Fix `handle_timer`, "    \
           "cancel the timer, or delete the server. For a tree's timer that "   \
           "is set aside, call `Quorate.Tree.resend/2` or `discard/2`.")        \
-    CHECK(work_failing, MEMBER, WARNING, 0,                                    \
+    SHARE(work_failing, reported_servers, MEMBER, WARNING, 0,                  \
           "A job or a message of a server has failed three times in a row, "   \
           "or a job is queued for a limit that is unknown, invalid, "          \
           "forbidden or too low, or failed jobs and untaken signals fill an "  \
@@ -626,7 +630,7 @@
           "`quorate jobs list --status failed` lists them. Fix "               \
           "the cause, and run `quorate jobs retry`, or else `fail` or "        \
           "`discard`. `Quorate.Server` has the same as functions.")            \
-    CHECK(work_held, MEMBER, WARNING, 0,                                       \
+    SHARE(work_held, reported_servers, MEMBER, WARNING, 0,                     \
           "An earlier state of a server has returned with jobs or messages, "  \
           "which may have been carried out before.",                           \
           "They don't run. The server and its new work do, except a job with " \
@@ -636,25 +640,25 @@
           "discard`, each with `--kind`. After an adoption, release the "      \
           "messages, because their senders count on them; the jobs that "      \
           "they start get new ids.")                                           \
-    CHECK(work_replaced, MEMBER, NOTE, 0,                                      \
+    SHARE(work_replaced, reported_servers, MEMBER, NOTE, 0,                    \
           "A timer of a server has replaced an unfinished job or task three "  \
           "times in a row.",                                                   \
           "The work begins again at each firing, and may never finish.",       \
           "Give the timer a longer period, or skip a firing while the work "   \
           "is unfinished. The log of the worker has their names, and says "    \
           "how.")                                                              \
-    CHECK(request_horizon_ahead, MEMBER, NOTE, 0,                              \
+    SHARE(request_horizon_ahead, reported_servers, MEMBER, NOTE, 0,            \
           "A server has forgotten request ids while a clock was ahead.",       \
           "Calls with new request ids get `expired` until that time comes.",   \
           "Correct the clocks. Then wait, or call "                            \
           "`Quorate.Server.reset_request_horizon/1`, after which a retry of "  \
           "a call from that period can run twice.")                            \
-    CHECK(trees_not_carried, MEMBER, NOTE, 0,                                  \
+    SHARE(trees_not_carried, reported_trees, MEMBER, NOTE, 0,                  \
           "A child of a tree has a state that can't be saved.",                \
           "The tree neither sleeps nor is rebalanced. After a restart or a "   \
           "drain the child returns with an earlier state, or fresh.",          \
           "`Quorate.Tree.info/1` names each child, field and remedy.")         \
-    CHECK(tree_states_set_aside, MEMBER, NOTE, 0,                              \
+    SHARE(tree_states_set_aside, reported_trees, MEMBER, NOTE, 0,              \
           "A tree has saved states that none of its children has taken, "      \
           "messages that keep crashing a child, or timers that "               \
           "`--hold-timers` has held.",                                         \
@@ -662,49 +666,49 @@
           "List them with `Quorate.Tree.info/1`, then delete those that you "  \
           "don't need with `Quorate.Tree.discard/2`. "                         \
           "`Quorate.Tree.resend/2` delivers messages and timers.")             \
-    CHECK(tree_parts_left_out, MEMBER, NOTE, 0,                                \
+    SHARE(tree_parts_left_out, reported_trees, MEMBER, NOTE, 0,                \
           "A child of a tree has a timer, a message or a registration that "   \
           "can't be saved, or wasn't told of interrupted work.",               \
           "Its state is saved without that part, which is lost when the tree " \
           "moves, sleeps or restarts.",                                        \
           "The `hints` of `Quorate.Tree.info/1` name each child and remedy.")  \
-    CHECK(trees_not_durable, MEMBER, NOTE, 0,                                  \
+    SHARE(trees_not_durable, reported_trees, MEMBER, NOTE, 0,                  \
           "A tree isn't durable, although its supervisor or "                  \
           "`ensure_sandbox` asks for that.",                                   \
           "It keeps its stored options, so a crash can undo answered calls.",  \
           "Once all nodes run 0.11 or later, call "                            \
           "`Quorate.change_sandbox(id, tree: [durable: true])` for each "      \
           "existing tree.")                                                    \
-    CHECK(tree_init_skipped, MEMBER, NOTE, 0,                                  \
+    SHARE(tree_init_skipped, reported_trees, MEMBER, NOTE, 0,                  \
           "`Quorate.Tree.restoring?/0` was true for a child that then got "    \
           "no saved state.",                                                   \
           "The child runs without what its `init` has skipped.",               \
           "Go back to the child's earlier id, or do that work with "           \
           "`Quorate.Tree.run/3`.")                                             \
-    CHECK(tree_hints, MEMBER, NOTE, 0,                                         \
+    SHARE(tree_hints, reported_hints, MEMBER, NOTE, 0,                         \
           "The code of a durable tree does something that a move, sleep or "   \
           "a crash would break.",                                              \
           "The tree runs and is saved as usual.",                              \
           "Make the change that the log and the `advice` of "                  \
           "`Quorate.Tree.info/1` name. If the code is harmless, accept the "   \
           "hint with the setting `tree_accepts`.")                             \
-    CHECK(boot_starts_failing, MEMBER, NOTE, 0,                                \
+    SHARE(boot_starts_failing, reported_trees, MEMBER, NOTE, 0,                \
           "A `Quorate.Ensure` has not yet started its sandbox.",               \
           "It tries again every 2 s.",                                         \
           "If the reason is `no_quorum`, start the other nodes. Otherwise "    \
           "the log of the worker has the error.")                              \
-    CHECK(checkpoints_lose_state, MEMBER, NOTE, 0,                             \
+    SHARE(checkpoints_lose_state, reported_trees, MEMBER, NOTE, 0,             \
           "A sandbox has state that its checkpoints don't save or don't "      \
           "restore.",                                                          \
           "Checkpoints continue, and a restart or a move loses that state.",   \
           "Give the sandbox the option `tree: true`.")                         \
-    CHECK(jobs_hung, MEMBER, NOTE, 0,                                          \
+    SHARE(jobs_hung, reported_servers, MEMBER, NOTE, 0,                        \
           "An attempt of a job has run for an hour without saving a step.",    \
           "It continues, keeps its server awake, and holds its place under "   \
           "a limit.",                                                          \
           "The log of the worker names the job. If it hangs, interrupt it "    \
           "and give it a `timeout`, as the guide to the life of a job shows.") \
-    CHECK(states_not_starting, MEMBER, NOTE, 0,                                \
+    SHARE(states_not_starting, reported_sandboxes, MEMBER, NOTE, 0,            \
           "Saved states have failed to start on this worker.",                 \
           "They stay stored, and run on a worker with other code while "       \
           "there is one.",                                                     \
@@ -712,7 +716,7 @@
           "fix the code, and meanwhile keep any nodes with other code "        \
           "running. Earlier code can't load states that were saved with a "    \
           "higher `vsn`.")                                                     \
-    CHECK(code_change_skipped, MEMBER, NOTE, 0,                                \
+    SHARE(code_change_skipped, reported_trees, MEMBER, NOTE, 0,                \
           "A child has a new version, but only its adapter has converted its " \
           "state.",                                                            \
           "`code_change` gets only an unchanged adapter's value of the "       \
@@ -720,25 +724,25 @@
           "Define `converted_by/0` in the adapter. If its `restore/2` "        \
           "hasn't converted the state, `Quorate.Tree.decode/1` shows the "     \
           "earlier one as `unconverted`.")                                     \
-    CHECK(steps_in_transactions, MEMBER, NOTE, 0,                              \
+    SHARE(steps_in_transactions, reported_servers, MEMBER, NOTE, 0,            \
           "A job has run a step inside `Repo.transaction`.",                   \
           "The step stays saved after a rollback, so its rows would be lost.", \
           "The log of the worker names the step. Replace it and the "          \
           "transaction with `Quorate.Ecto.step/3`.")                           \
-    CHECK(saves_behind, MEMBER, NOTE, 0,                                       \
+    SHARE(saves_behind, reported_wait, MEMBER, NOTE, 0,                        \
           "Background saves on this worker have waited 3 s or more for their " \
           "turn, so a crash would lose more changes.",                         \
           "Only a few run at a time. Saved calls and final checkpoints "       \
           "don't wait for a turn.",                                            \
           "Add nodes or cores, or raise the `interval` of `checkpoint`.")      \
-    CHECK(restores_behind, MEMBER, NOTE, 0,                                    \
+    SHARE(restores_behind, reported_wait, MEMBER, NOTE, 0,                     \
           "Sandboxes have waited 3 s or more for their turn to start on this " \
           "worker.",                                                           \
           "Only a few are restored at a time, so that the worker keeps its "   \
           "lease.",                                                            \
           "Let them start before you stop another node. More nodes or cores "  \
           "shorten the wait.")                                                 \
-    CHECK(stop_timeout_short, MEMBER, NOTE, 0,                                 \
+    SHARE(stop_timeout_short, reported_need, MEMBER, NOTE, 0,                  \
           "This worker probably has more sandboxes than it can save within "   \
           "`stop_timeout`.",                                                   \
           "A stop saves as many as it can, and logs the others, which lose "   \
@@ -748,19 +752,19 @@
     CHECK(limits_paused, CLUSTER, NOTE, 0, "A limit for jobs is paused.",      \
           "Its jobs stay queued.",                                             \
           "Call `Quorate.Server.resume_limit/1` when they may run again.")     \
-    CHECK(projections_lagging, MEMBER, WARNING, 0,                             \
+    SHARE(projections_lagging, reported_servers, MEMBER, WARNING, 0,           \
           "The projection of a server has failed three times in a row, or "    \
           "has not finished within a minute.",                                 \
           "It is repeated, after pauses of up to a minute. Calls don't wait.", \
           "The log of the worker has the whole error. Repair the database, "   \
           "or fix `project` or `view`.")                                       \
-    CHECK(checkpoints_failing, MEMBER, WARNING, 0,                             \
+    SHARE(checkpoints_failing, reported_count, MEMBER, WARNING, 0,             \
           "The last checkpoint of sandboxes on this worker failed, so their "  \
           "newest changes are only in memory.",                                \
           "Each sandbox tries again at its next interval. It doesn't move "    \
           "or sleep until a checkpoint succeeds.",                             \
           "`checkpoint failed` in the log of the worker has the reason.")      \
-    CHECK(checkpoints_incomplete, MEMBER, WARNING, 0,                          \
+    SHARE(checkpoints_incomplete, reported_count, MEMBER, WARNING, 0,          \
           "Checkpoints of supervision trees on this worker omit children "     \
           "that don't answer system messages.",                                \
           "The other children are saved.",                                     \

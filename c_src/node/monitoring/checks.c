@@ -18,11 +18,11 @@ enum {
                  MEMBERS_MAX * (HEALTH_SAID_MAX + HEALTH_NOTES_MAX)
 };
 
-#define CHECK_ROW(name, scope, severity, patience_ms, meaning, action, advice) \
-    {#name,   CHECK_##scope, CHECK_##severity, patience_ms,                    \
-     meaning, action,        advice,           check_##name},
+#define SHARED_ROW(name, function, scope, severity, ...) \
+    {#name, CHECK_##scope, CHECK_##severity, __VA_ARGS__, check_##function},
+#define CHECK_ROW(name, ...) SHARED_ROW(name, name, __VA_ARGS__)
 
-static const struct check checks[] = {CHECK_TABLE(CHECK_ROW)};
+static const struct check checks[] = {CHECK_TABLE(CHECK_ROW, SHARED_ROW)};
 
 enum { CHECK_COUNT = sizeof(checks) / sizeof(checks[0]) };
 

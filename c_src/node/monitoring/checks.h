@@ -4,6 +4,7 @@
  *   check_table.h      the checks
  *   check_members.c    ... of members: quorum, links, clocks, releases
  *   check_sandboxes.c  ... of workers and sandboxes
+ *   check_reported.c   ... of what workers report
  *   check_itself.c     ... of the member itself: disks, certificate
  *   tolerance.c        ... of zones and hosts
  *   findings.c         findings with their start times
@@ -155,10 +156,20 @@ void checks_each_latest(const struct node *node,
  */
 bool checks_blame_database(const struct node *node);
 
-/* check_NAME() of all rows. */
+/* The functions of all rows. */
 #define CHECK_FUNCTION(name, ...) \
     void check_##name(const struct node *node, struct findings *findings);
-CHECK_TABLE(CHECK_FUNCTION)
+#define SHARED_FUNCTION(name, function, ...)
+CHECK_TABLE(CHECK_FUNCTION, SHARED_FUNCTION)
+CHECK_FUNCTION(reported_servers, )
+CHECK_FUNCTION(reported_sandboxes, )
+CHECK_FUNCTION(reported_timers, )
+CHECK_FUNCTION(reported_trees, )
+CHECK_FUNCTION(reported_hints, )
+CHECK_FUNCTION(reported_count, )
+CHECK_FUNCTION(reported_wait, )
+CHECK_FUNCTION(reported_need, )
 #undef CHECK_FUNCTION
+#undef SHARED_FUNCTION
 
 #endif

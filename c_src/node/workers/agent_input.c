@@ -85,7 +85,9 @@ static void take_keepalive(struct node *node, struct agent *agent,
     };
     int rv = TERM_MATCH(body, AS_MAP(keys));
 
-    rv = rv == 0 ? problems_read(agent, body) : rv;
+    if (rv == 0) {
+        problems_read(agent, body);
+    }
     loads_read(node, agent, load);
     read_calls(node, agent, calls);
     config_updates_read(node, agent, config);

@@ -43,6 +43,7 @@ static void agent_free(struct agent *agent)
     mem_free((void *)(uintptr_t)agent->releases.data);
     mem_free((void *)(uintptr_t)agent->zone.data);
     mem_free((void *)(uintptr_t)agent->heaviest.data);
+    mem_free((void *)(uintptr_t)agent->problems.data);
     mem_free(agent);
 }
 

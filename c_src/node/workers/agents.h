@@ -13,9 +13,6 @@
 enum {
     AGENT_HEAVIEST_SIZE_MAX = 32 * 1024, /* bytes */
     CERTIFICATE_FILE_SIZE = 224,
-    SERVER_EXAMPLES_MAX = 3,
-    SERVER_EXAMPLE_SIZE = 224,
-    TREE_EXAMPLE_SIZE = 512, /* it also has the remedy */
 };
 
 /* Watches the link of a silent agent, to tell a hung worker from a broken
@@ -33,50 +30,6 @@ struct agent_config {
     uint64_t applied;   /* the revision that its callbacks have finished */
     uint64_t behind_ms; /* since when it has made no progress; 0: up to date */
     char refusing[64];  /* modules whose callbacks have failed, printable */
-};
-
-enum worker_problem_kind {
-    PROBLEM_CHECKPOINTS_FAILING,
-    PROBLEM_CHECKPOINTS_INCOMPLETE, /* children are omitted */
-    PROBLEM_WORKERS_APART,
-    PROBLEM_LOG_BLOCKED, /* `count`: 1, and the dropped lines */
-    /* The `example` of these three is a duration. */
-    PROBLEM_SAVES_BEHIND,
-    PROBLEM_RESTORES_BEHIND,
-    PROBLEM_STOP_TIMEOUT_SHORT,
-    WORKER_PROBLEM_KINDS,
-};
-
-enum server_problem_kind {
-    SERVERS_TIMERS_FAILING,
-    SERVERS_NOT_LOADING,
-    STATES_NOT_STARTING,
-    SERVERS_WORK_FAILING,
-    SERVERS_WORK_HELD,
-    SERVERS_WORK_REPLACED,
-    SERVERS_JOBS_HUNG,
-    SERVERS_STEPS_IN_TRANSACTIONS,
-    SERVERS_HORIZON_AHEAD,
-    SERVERS_HUNG,
-    SERVERS_WORK_LATE,
-    SERVERS_PROJECTIONS_LAGGING,
-    TREES_NOT_CONVERTED,
-    TREES_NOT_CARRIED,
-    TREES_SET_ASIDE,
-    TREES_LEFT_OUT,
-    TREES_NOT_DURABLE,
-    TREES_INIT_SKIPPED,
-    TREES_HINTED,
-    BOOT_STARTS_FAILING,
-    TREES_LOSING_STATE, /* plain sandboxes that need that option */
-    SERVER_PROBLEM_KINDS,
-};
-
-/* Servers that have the same kind of problem (problems.c). */
-struct server_problem {
-    uint64_t count;
-    size_t example_count; /* 0: there is no problem */
-    char examples[SERVER_EXAMPLES_MAX][TREE_EXAMPLE_SIZE]; /* printable */
 };
 
 /* The certificate of a worker's node that expires first. */
@@ -132,11 +85,10 @@ struct agent {
     struct agent_config config;
     struct bytes releases;  /* its offer (registry/releases.h); owned */
     uint64_t releases_told; /* the revision that it was sent */
-    /* These three as of its last keep-alive. */
+    /* These two as of its last keep-alive. */
     struct agent_certificate certificate;
-    struct worker_problem problems[WORKER_PROBLEM_KINDS];
-    struct server_problem servers[SERVER_PROBLEM_KINDS];
-    uint64_t calls; /* to sandboxes, that its node has made */
+    struct bytes problems; /* see problems.c; owned */
+    uint64_t calls;        /* to sandboxes, that its node has made */
     uint64_t failed_calls;
     struct load_filter load;
     bool has_new_load;     /* since it was passed on */
@@ -151,6 +103,19 @@ struct agent {
 struct agent *agents_find(const struct node *node, struct bytes worker);
 /* Iterates over the agents; `position` begins with 0. */
 struct agent *agents_next(const struct node *node, size_t *position);
+
+/* A key of a keep-alive with the value {Count, Details}. Borrowed from the
+ * agent. */
+struct reported_problem {
+    struct bytes worker;
+    uint64_t count;       /* at least 1 */
+    struct bytes details; /* raw term */
+};
+
+/* Iterates over the connected agents that report a problem under this key;
+ * `position` begins with 0. */
+bool problems_next(const struct node *node, const char *key, size_t *position,
+                   struct reported_problem *ret_problem);
 
 /* lacks: the present revision is overdue there, or its release is too old. */
 bool agent_refuses_config(const struct agent *agent);

@@ -2,6 +2,7 @@
  * What a member has to do with checkpoints, which workers take: checkpoint_now,
  * the checkpoints before the majority ends, and the problems that the health
  * checks report. */
+#include "base/ascii.h"
 #include "base/err.h"
 #include "etf/match.h"
 #include "node/workers/internal.h"
@@ -134,7 +135,9 @@ void checkpoints_event(struct node *node, const struct command_event *event)
                                      ? 1
                                      : workers->missing.count + 1;
         workers->missing_s = time_s;
-        problems_set_example(&workers->missing, event->sandbox->id);
+        ascii_copy_printable(workers->missing.example,
+                             sizeof(workers->missing.example),
+                             event->sandbox->id);
     }
 }
 

@@ -324,8 +324,7 @@ void fenced_tick(struct node *node);
 
 /* problems.c */
 /* Replaces the agent's problems by those in the body of a keep-alive. */
-int problems_read(struct agent *agent, struct bytes body) MUST_USE;
-void problems_set_example(struct worker_problem *problem, struct bytes id);
+void problems_read(struct agent *agent, struct bytes body);
 
 /* servers.c */
 void servers_tick(struct node *node); /* leader */

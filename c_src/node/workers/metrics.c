@@ -17,25 +17,21 @@ static uint64_t count_workers(const struct node *node, bool is_refused)
     return count;
 }
 
-static uint64_t count_servers(const struct node *node,
-                              enum server_problem_kind kind)
+static uint64_t count_servers(const struct node *node, const char *key)
 {
-    const struct agent *agent;
+    struct reported_problem problem;
     size_t position = 0;
     uint64_t count = 0;
 
-    while ((agent = agents_next(node, &position)) != NULL) {
-        if (agent->link != NULL && agent->servers[kind].example_count > 0) {
-            count += agent->servers[kind].count;
-        }
+    while (problems_next(node, key, &position, &problem)) {
+        count += problem.count;
     }
     return count;
 }
 
-METRIC_READ(work_failing, count_servers(node, SERVERS_WORK_FAILING))
-METRIC_READ(work_held, count_servers(node, SERVERS_WORK_HELD))
-METRIC_READ(projections_lagging,
-            count_servers(node, SERVERS_PROJECTIONS_LAGGING))
+METRIC_READ(work_failing, count_servers(node, "work_failing"))
+METRIC_READ(work_held, count_servers(node, "work_held"))
+METRIC_READ(projections_lagging, count_servers(node, "projections_lagging"))
 METRIC_READ(workers, count_workers(node, false))
 METRIC_READ(workers_refused, count_workers(node, true))
 METRIC_READ(workers_hung, node->counters.workers_hung)

@@ -1,77 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Keeps the problems that each worker reports, for the health checks. */
+ * Keeps the problems that each worker reports, for the health checks. Only the
+ * checks know their keys. So all pairs of a keep-alive that have the form of a
+ * problem are kept, each as two blocks: the key's name, and the raw value. */
 #include "base/ascii.h"
+#include "base/fields.h"
+#include "base/mem.h"
 #include "etf/match.h"
 #include "node/workers/internal.h"
 
-/* Reads {Id, Reason}. A long id is truncated. */
-static bool read_example(struct bytes raw, char *text, size_t size)
-{
-    struct bytes reason;
-    struct bytes id;
-    size_t at;
-
-    if (TERM_MATCH_TUPLE(raw, AS_BINARY(&id), AS_BINARY(&reason)) != 0) {
-        return false;
-    }
-    at = ascii_copy_printable(text, size / 2, reason);
-    at += ascii_copy_printable(text + at, size - at, bytes_of_string(" in \""));
-    at += ascii_copy_printable(text + at, size - at - 1, id);
-    ascii_copy(text + at, size - at, bytes_of_string("\""));
-    return true;
-}
-
-/* Reads {Count, [{Id, Reason}]}. Another term is ignored. */
-static int read_examples(struct bytes raw, struct server_problem *it,
-                         size_t size)
-{
-    struct bytes examples;
-
-    it->example_count = 0;
-    if (TERM_MATCH_TUPLE(raw, AS_U64(&it->count), AS_REST(&examples)) == 0) {
-        TERM_FOREACH (example, examples) {
-            if (it->example_count == SERVER_EXAMPLES_MAX ||
-                !read_example(example, it->examples[it->example_count], size)) {
-                break;
-            }
-            it->example_count++;
-        }
-    }
-    return 0;
-}
-
-static int read_servers(struct bytes raw, void *problem)
-{
-    return read_examples(raw, problem, SERVER_EXAMPLE_SIZE);
-}
-
-static int read_trees(struct bytes raw, void *problem)
-{
-    return read_examples(raw, problem, TREE_EXAMPLE_SIZE);
-}
-
-void problems_set_example(struct worker_problem *problem, struct bytes id)
-{
-    ascii_copy_printable(problem->example, sizeof(problem->example), id);
-}
-
-/* Reads {Count, Id}. Another term is ignored. */
-static int read_problem(struct bytes raw, void *problem)
-{
-    struct bytes id;
-    uint64_t count;
-
-    if (TERM_MATCH_TUPLE(raw, AS_U64(&count), AS_BINARY(&id)) == 0) {
-        ((struct worker_problem *)problem)->count = count;
-        problems_set_example(problem, id);
-    }
-    return 0;
-}
+enum { PROBLEMS_SIZE_MAX = 128 * 1024 };
 
 /* Reads {UnixSeconds, File}. Another term is ignored. */
-static int read_certificate(struct bytes raw, void *arg)
+static void read_certificate(struct bytes raw,
+                             struct agent_certificate *certificate)
 {
-    struct agent_certificate *certificate = arg;
     struct bytes file;
     uint64_t expiry_s;
 
@@ -80,86 +22,58 @@ static int read_certificate(struct bytes raw, void *arg)
         ascii_copy_printable(certificate->file, sizeof(certificate->file),
                              file);
     }
-    return 0;
 }
 
-static int read_problems_of_trees(struct agent *agent, struct bytes body)
+static bool read_problem(struct bytes raw, struct reported_problem *problem)
 {
-    const struct term_key keys[] = {
-        {"code_change_skipped",
-         AS_CALL(read_trees, &agent->servers[TREES_NOT_CONVERTED])},
-        {"trees_not_carried",
-         AS_CALL(read_trees, &agent->servers[TREES_NOT_CARRIED])},
-        {"tree_states_set_aside",
-         AS_CALL(read_trees, &agent->servers[TREES_SET_ASIDE])},
-        {"tree_parts_left_out",
-         AS_CALL(read_trees, &agent->servers[TREES_LEFT_OUT])},
-        {"trees_not_durable",
-         AS_CALL(read_trees, &agent->servers[TREES_NOT_DURABLE])},
-        {"checkpoints_lose_state",
-         AS_CALL(read_trees, &agent->servers[TREES_LOSING_STATE])},
-        {"tree_init_skipped",
-         AS_CALL(read_trees, &agent->servers[TREES_INIT_SKIPPED])},
-        {"tree_hints", AS_CALL(read_trees, &agent->servers[TREES_HINTED])},
-        {"boot_starts_failing",
-         AS_CALL(read_trees, &agent->servers[BOOT_STARTS_FAILING])},
-    };
-
-    return TERM_MATCH(body, AS_MAP(keys));
+    return TERM_MATCH_TUPLE(raw, AS_U64_IN(&problem->count, 1, UINT64_MAX),
+                            AS_RAW(&problem->details)) == 0 &&
+           (term_has_type(problem->details, ETF_BINARY) ||
+            term_has_type(problem->details, ETF_LIST));
 }
 
-int problems_read(struct agent *agent, struct bytes body)
+void problems_read(struct agent *agent, struct bytes body)
 {
-    const struct term_key keys[] = {
-        {"checkpoints_failing",
-         AS_CALL(read_problem, &agent->problems[PROBLEM_CHECKPOINTS_FAILING])},
-        {"checkpoints_incomplete",
-         AS_CALL(read_problem,
-                 &agent->problems[PROBLEM_CHECKPOINTS_INCOMPLETE])},
-        {"workers_apart",
-         AS_CALL(read_problem, &agent->problems[PROBLEM_WORKERS_APART])},
-        {"certificate", AS_CALL(read_certificate, &agent->certificate)},
-        {"log_blocked",
-         AS_CALL(read_problem, &agent->problems[PROBLEM_LOG_BLOCKED])},
-        {"work_late",
-         AS_CALL(read_servers, &agent->servers[SERVERS_WORK_LATE])},
-        {"saves_behind",
-         AS_CALL(read_problem, &agent->problems[PROBLEM_SAVES_BEHIND])},
-        {"restores_behind",
-         AS_CALL(read_problem, &agent->problems[PROBLEM_RESTORES_BEHIND])},
-        {"stop_timeout_short",
-         AS_CALL(read_problem, &agent->problems[PROBLEM_STOP_TIMEOUT_SHORT])},
-        {"timers_failing",
-         AS_CALL(read_trees, &agent->servers[SERVERS_TIMERS_FAILING])},
-        {"servers_not_loading",
-         AS_CALL(read_servers, &agent->servers[SERVERS_NOT_LOADING])},
-        {"states_not_starting",
-         AS_CALL(read_servers, &agent->servers[STATES_NOT_STARTING])},
-        {"work_failing",
-         AS_CALL(read_servers, &agent->servers[SERVERS_WORK_FAILING])},
-        {"work_held",
-         AS_CALL(read_servers, &agent->servers[SERVERS_WORK_HELD])},
-        {"request_horizon_ahead",
-         AS_CALL(read_servers, &agent->servers[SERVERS_HORIZON_AHEAD])},
-        {"work_replaced",
-         AS_CALL(read_servers, &agent->servers[SERVERS_WORK_REPLACED])},
-        {"servers_hung", AS_CALL(read_servers, &agent->servers[SERVERS_HUNG])},
-        {"jobs_hung",
-         AS_CALL(read_servers, &agent->servers[SERVERS_JOBS_HUNG])},
-        {"steps_in_transactions",
-         AS_CALL(read_servers, &agent->servers[SERVERS_STEPS_IN_TRANSACTIONS])},
-        {"projections_lagging",
-         AS_CALL(read_servers, &agent->servers[SERVERS_PROJECTIONS_LAGGING])},
-    };
-    int rv;
+    struct reported_problem problem;
+    struct buf kept;
 
     agent->certificate.expiry_s = 0;
-    for (size_t i = 0; i < WORKER_PROBLEM_KINDS; i++) {
-        agent->problems[i].count = 0;
+    buf_init(&kept, PROBLEMS_SIZE_MAX);
+    TERM_FOREACH_PAIR (pair, body) {
+        if (term_is(pair.key, "certificate")) {
+            read_certificate(pair.value, &agent->certificate);
+        } else if (read_problem(pair.value, &problem)) {
+            buf_put_block(&kept, term_atom(pair.key));
+            buf_put_block(&kept, pair.value);
+        }
     }
-    for (size_t i = 0; i < SERVER_PROBLEM_KINDS; i++) {
-        agent->servers[i].example_count = 0;
+    /* After an error, the earlier problems stay until the next keep-alive. */
+    if (buf_error(&kept) == 0) {
+        void *copy = kept.size == 0 ? NULL : mem_copy(kept.data, kept.size);
+
+        mem_free((void *)(uintptr_t)agent->problems.data);
+        agent->problems = bytes_of(copy, copy == NULL ? 0 : kept.size);
     }
-    rv = TERM_MATCH(body, AS_MAP(keys));
-    return rv == 0 ? read_problems_of_trees(agent, body) : rv;
+    buf_close(&kept);
+}
+
+bool problems_next(const struct node *node, const char *key, size_t *position,
+                   struct reported_problem *ret_problem)
+{
+    const struct agent *agent;
+
+    while ((agent = agents_next(node, position)) != NULL) {
+        struct fields fields = fields_of(agent->problems);
+
+        while (agent->link != NULL && fields_more(&fields)) {
+            struct bytes name = take_block(&fields, 0, SIZE_MAX);
+            struct bytes value = take_block(&fields, 0, SIZE_MAX);
+
+            if (bytes_is(name, key) && read_problem(value, ret_problem)) {
+                ret_problem->worker = agent->worker;
+                return true;
+            }
+        }
+    }
+    return false;
 }

@@ -37,10 +37,10 @@
 
 struct node;
 
-/* Sandboxes or nodes with which a worker has the same problem. */
+/* Sandboxes that have the same problem. */
 struct worker_problem {
     uint64_t count;
-    char example[64]; /* the beginning of an id or a name, printable */
+    char example[64]; /* the beginning of an id, printable */
 };
 
 extern const struct part workers_part;
