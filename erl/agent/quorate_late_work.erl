@@ -30,6 +30,7 @@ start_link() -> gen_server:start_link({local, ?MODULE}, ?MODULE, [], []).
 %% @doc Takes the member's message `attached'.
 -spec attached(term()) -> ok.
 attached(#{health_window := Ms}) when is_integer(Ms), Ms >= 1000, Ms < 1 bsl 32 ->
+    ok = quorate_health_config:put_window(Ms),
     gen_server:cast(?MODULE, {window, Ms});
 attached(_) ->
     ok.

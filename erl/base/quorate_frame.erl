@@ -26,6 +26,7 @@
                  | recover | check_epoch | {denied, binary()} | {relocate, non_neg_integer()}
                  | has_pins | renew_job_mark | {failed, failed_calls | failed_checkpoints | no_code}
                  | {exception, quorate_exception:summary()}
+                 | {outcomes, quorate_server_metrics:outcomes()}
                  | {gave_up, Job :: binary(), Function :: binary(), Reason :: binary(),
                     Attempts :: non_neg_integer()}
                  | {write, map(), [timer()], Received :: non_neg_integer() | none}
@@ -47,7 +48,7 @@
                  | {time_zone, Zone :: binary(), UnixSeconds :: integer()}
                  | {permit, Ticket :: pos_integer(), map() | started | release}
                  | {finding, timer | load | work | held | projection | replaced | horizon
-                             | hung_job | transaction | start,
+                             | hung_job | transaction | start | dropped | late_message,
                     binary() | earlier | clear}
                  | {server_write,
                     state_size() | {same_state, state_size()} | none | deleted,
@@ -74,6 +75,8 @@
 -define(IS_COUNT(N), (is_integer(N) andalso N >= 0 andalso N < 1 bsl 48)).
 -define(IS_NAME(Name), (is_binary(Name) andalso byte_size(Name) =< 255)).
 -define(TIME_MAX, 253402300799999).
+%% More than a batch of a server can have.
+-define(OUTCOMES_MAX, 10000).
 -define(ITEMS_MAX, 100). % of a request of the outbox
 -define(TIMERS_MAX, 2000).
 -define(WAIT_MAX_MS, 3600000).
@@ -175,6 +178,9 @@ is_message({failed, Kind}, _) -> lists:member(Kind, [failed_calls, failed_checkp
 %% Names the keys, so that their atoms exist before such a frame is decoded.
 is_message({exception, #{callback := _, kind := _, frames := _, message := _} = Summary}, _) ->
     quorate_exception:is_summary(Summary);
+is_message({outcomes, {Kind, Outcome, Count}}, _) ->
+    lists:member(Kind, [job, cast, task, message]) andalso is_integer(Count) andalso Count > 0
+        andalso Count =< ?OUTCOMES_MAX andalso lists:member(Outcome, [succeeded, failed]);
 is_message({gave_up, Job, Function, Reason, Attempts}, _) ->
     ?IS_NAME(Job) andalso ?IS_NAME(Function) andalso ?IS_NAME(Reason) andalso ?IS_COUNT(Attempts);
 is_message({proof, Read, Socket}, _) -> is_atom(Read) andalso is_atom(Socket);
@@ -183,7 +189,7 @@ is_message({loading, IsLoading}, _) -> is_boolean(IsLoading);
 is_message({no_state, Why}, _) -> lists:member(Why, [restarting, timeout, too_large, failed]);
 is_message({finding, Kind, Text}, _) ->
     lists:member(Kind, [timer, load, work, held, projection, replaced, hung_job, horizon,
-                        transaction, start])
+                        transaction, start, dropped, late_message])
         andalso (lists:member(Text, [earlier, clear]) orelse ?IS_NAME(Text));
 is_message({permit, Ticket, What}, _) when What =:= started; What =:= release -> ?IS_COUNT(Ticket);
 is_message({permit, Ticket, #{for := For, tenant := Tenant, waited := Ms, ahead := Ahead,

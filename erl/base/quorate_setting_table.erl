@@ -97,6 +97,7 @@ rows() ->
      %% Trees
      {local_keys, #{form => boolean, type => boolean, expected => "is true or false",
                     implied => false}},
+     {health_accepts, #{type => fun quorate_accepted:check_health/1, implied => #{}, live => true}},
      {tree_rules, #{type => fun quorate_tree_config:check/1, implied => #{}, live => true}},
      {tree_accepts, #{type => fun quorate_tree_config:check_accepts/1, implied => #{},
                       live => true}},

@@ -54,37 +54,13 @@ hints() ->
 
 %% @doc Checks the setting `tree_accepts'.
 -spec check_accepts(term()) -> {ok, accepted()} | {error, string()}.
-check_accepts(Given) ->
-    try
-        {ok, maps:map(fun accepted/2, quorate_input:map(Given))}
-    catch
-        throw:{invalid, Text} ->
-            {error, "quorate: tree_accepts " ++ unicode:characters_to_list(Text)};
-        error:{badmap, _} ->
-            {error, lists:flatten(io_lib:format("quorate: tree_accepts is a map from modules to "
-                                                "lists of hints, not ~0tp", [Given]))}
-    end.
+check_accepts(Given) -> quorate_accepted:check(tree_accepts, {"hint", hints()}, Given).
 
 -spec accepts(module(), hint()) -> boolean().
 accepts(Module, Hint) ->
     lists:member(Hint, maps:get(Module, quorate_setting_values:current(tree_accepts), [])).
 
 %% Internals
-
-accepted(Module, _) when not is_atom(Module) ->
-    throw({invalid, io_lib:format("has the key ~0tp, which is no module", [Module])});
-accepted(Module, Hints) when length(Hints) >= 0 ->
-    case lists:usort(Hints) -- hints() of
-        [] ->
-            Hints;
-        [Unknown | _] ->
-            Text = {"has the unknown hint ~ts for ~ts; ~ts",
-                    [{key, Unknown}, {value, Module},
-                     quorate_wording:suggestion(Unknown, hints())]},
-            throw({invalid, quorate_wording:say(quorate_wording:syntax(Module), Text)})
-    end;
-accepted(Module, Hint) ->
-    accepted(Module, [Hint]).
 
 rule(Key, [{from_init, _} = Rule]) ->
     rule(Key, Rule);

@@ -54,6 +54,7 @@ prepare(#{code := Code, child := Spec, context := #{id := Id}} = Order) ->
     ok = logger:set_process_metadata(#{sandbox => Id}),
     ok = quorate_server_table:new(),
     ok = quorate_setting_values:store(map_get(settings, Order)),
+    ok = quorate_health_config:put_window(map_get(health_window, Order)),
     ok = quorate_tree_hint_table:new(),
     prepare_server(Order).
 

@@ -10,7 +10,7 @@
 -behaviour(quorate_time_zone).
 
 -export([relocate/3, follow/4, may_run/4, begin_timer/3, count_failure/1, count_exception/2]).
--export([note_gave_up/2, note_loading/1, time/2]).
+-export([count_outcomes/1, note_gave_up/2, note_loading/1, time/2]).
 -export([put_tasks/2, is_stopping/1, may_begin_job/1, count_cut/1, count_failed/1]).
 -export([had_outage/2]).
 -export([request/2, report_start/1, release/1, report/3, clear/2, offset/2]).
@@ -38,6 +38,9 @@ count_failure(Kind) -> quorate_inside:tell({failed, Kind}).
 -spec count_exception(atom(), quorate_server_callback:exception()) -> ok.
 count_exception(Callback, Exception) ->
     quorate_inside:tell({exception, quorate_exception:summary(Callback, Exception)}).
+
+-spec count_outcomes(quorate_server_metrics:outcomes()) -> ok.
+count_outcomes(Outcomes) -> quorate_inside:tell({outcomes, Outcomes}).
 
 -spec note_gave_up(quorate:id(), quorate_server_gave_up:job()) -> ok.
 note_gave_up(_, #{id := Id, function := Function, reason := Reason, attempts := Attempts}) ->

@@ -121,6 +121,7 @@ init(Parent, #{start := Start} = Child, #{isolation := Policy} = Options, Contex
                     end,
     {Store, Server} = quorate_isolated_store:new(Child, Context),
     Order = Server#{child => Child, settings => quorate_setting_values:live(),
+                    health_window => quorate_health_config:window_ms(),
                     context => maps:with([id, epoch, state, version, written_by, timers_held,
                                           origin], Context),
                     options => inner_options(Options), code => quorate_isolated_vm:code(Vm),
@@ -447,6 +448,9 @@ message({exception, Summary}, _, _, #proxy{id = Id, start = {quorate_server, _, 
     %% The message may quote the state, of which the dashboard shows only the size.
     _ = [quorate_server_metrics:exception(Id, Summary#{message := <<>>})
          || #{scope := <<>>} <- Args],
+    Proxy;
+message({outcomes, Outcomes}, _, _, #proxy{id = Id, start = {quorate_server, _, Args}} = Proxy) ->
+    _ = [quorate_server_metrics:outcomes(Id, Outcomes) || #{scope := <<>>} <- Args],
     Proxy;
 message({gave_up, Job, Function, Reason, Attempts}, _, _,
         #proxy{id = Id, start = {quorate_server, _, [#{scope := Scope} | _]}} = Proxy) ->

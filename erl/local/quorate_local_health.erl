@@ -67,7 +67,8 @@ texts(boot_starts_failing) ->
       advice => <<"If the reason is `no_quorum`, start the other nodes. Otherwise the log "
                   "of the worker has the error.">>};
 texts(timers_failing) ->
-    #{meaning => <<"A timer of a server or a tree has failed three times in a row.">>,
+    #{meaning => <<"A timer of a server or a tree has failed three times in a row, has stopped "
+                   "its process, or keeps finding its job hung.">>,
       action => <<"A server repeats it after pauses of up to an hour, and so does a tree with the "
                   "setting `tree_retry_timers`. Other trees set it aside.">>,
       advice => <<"The log has the whole error. Fix the callback, or cancel the timer. For a timer "

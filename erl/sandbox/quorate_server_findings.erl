@@ -35,6 +35,7 @@
 kinds() ->
     #{timer => {quorate_timers_failing, timers_failing},
       tree_timer => {quorate_tree_timers_failing, timers_failing}, % not counted by server module
+      dropped => {quorate_firings_dropped, timers_failing},
       load => {quorate_servers_not_loading, servers_not_loading},
       work => {quorate_work_failing, work_failing},
       held => {quorate_work_held, work_held},
@@ -45,6 +46,7 @@ kinds() ->
       hung_job => {quorate_jobs_hung, jobs_hung},
       transaction => {quorate_steps_in_transactions, steps_in_transactions},
       late => {quorate_work_late, work_late},
+      late_message => {quorate_messages_late, work_late},
       tree => {quorate_trees_not_carried, trees_not_carried},
       set_aside => {quorate_tree_states_set_aside, tree_states_set_aside},
       left_out => {quorate_tree_parts_left_out, tree_parts_left_out},

@@ -364,7 +364,8 @@
           "`timedatectl`.")                                                    \
     SHARE(workers_apart, reported_count, MEMBER, WARNING, 0,                   \
           "This worker keeps failing to connect to other workers.",            \
-          "Calls between them fail, and messages and limited jobs wait.",      \
+          "Calls between them fail, and messages and limited jobs wait. "      \
+          "`quorate wait --for tolerance` fails.",                             \
           "Open the ports of Erlang's distribution between the nodes, and "    \
           "compare their cookies and TLS settings.")                           \
     CHECK(worker_unreachable, CLUSTER, NOTE, 0,                                \
@@ -586,12 +587,15 @@
           "The log of the worker says where it is. Move slow work into a "     \
           "job. Killing the server's process restarts it.")                    \
     SHARE(work_late, reported_sandboxes, MEMBER, WARNING, 0,                   \
-          "A timer or a job is more than two minutes late on this worker.",    \
-          "It stays stored, and runs once its sandbox handles messages and "   \
-          "can save again.",                                                   \
-          "Look at the other findings. Otherwise find out what the process "   \
-          "of the named sandbox is doing; `quorate top` shows long message "   \
-          "queues. Killing the process restarts it.")                          \
+          "A timer, a job or a message is more than two minutes late on "      \
+          "this worker.",                                                      \
+          "It stays stored, and runs once its sandbox handles messages "       \
+          "and can save again.",                                               \
+          "Look at the other findings. Otherwise find out what the "           \
+          "process of the named sandbox is doing; `quorate top` shows "        \
+          "long message queues. Killing the process restarts it. For a "       \
+          "message, speed up its receiver, or spread the load over more "      \
+          "keys.")                                                             \
     CHECK(wakeups_late, CLUSTER, WARNING, 30000,                               \
           "Sandboxes with timers have not woken two minutes after their "      \
           "time, or have been starting for as long.",                          \
@@ -600,13 +604,16 @@
           "Look at the other findings. `quorate sandbox show ID` names the "   \
           "worker; find out what the start waits for there.")                  \
     SHARE(timers_failing, reported_timers, MEMBER, WARNING, 0,                 \
-          "A timer of a server or a tree has failed three times in a row.",    \
-          "A server repeats it after pauses of up to an hour, and so does a "  \
-          "tree with the setting `tree_retry_timers`. Other trees set it "     \
-          "aside.",                                                            \
+          "A timer of a server or a tree has failed three times in a row, "    \
+          "has stopped its process, or keeps finding its job hung.",           \
+          "A server repeats it after pauses of up to an hour, and so does "    \
+          "a tree with the setting `tree_retry_timers`. Other trees set "      \
+          "it aside.",                                                         \
           "The log of the worker has the whole error. Fix `handle_timer`, "    \
-          "cancel the timer, or delete the server. For a tree's timer that "   \
-          "is set aside, call `Quorate.Tree.resend/2` or `discard/2`.")        \
+          "cancel the timer, or delete the server. For a tree's timer "        \
+          "that is set aside, call `Quorate.Tree.resend/2` or "                \
+          "`discard/2`. The setting `health_accepts` accepts a finished "      \
+          "countdown or a long job.")                                          \
     SHARE(work_failing, reported_servers, MEMBER, WARNING, 0,                  \
           "A job or a message of a server has failed three times in a row, "   \
           "or a job is queued for a limit that is unknown, invalid, "          \
@@ -620,6 +627,15 @@
           "retry with `job_options`. For an `outbox_cycle`, call "             \
           "`Quorate.Server.release_work(sender, :waiting)`. For a full "       \
           "outbox, retry, fail or discard its jobs.")                          \
+    CHECK(work_given_up, CLUSTER, WARNING, 0,                                  \
+          "In the last ten minutes, at least three jobs, casts, tasks or "     \
+          "messages of a module have failed for good, and a fifth of its "     \
+          "last 20.",                                                          \
+          "They are not repeated.",                                            \
+          "The view Servers of the dashboard and the workers' logs have "      \
+          "the errors. Fix the cause, and repeat the lost work. If such "      \
+          "failures are expected, accept them with the setting "               \
+          "`health_accepts`.")                                                 \
     CHECK(jobs_failed, CLUSTER, WARNING, 0,                                    \
           "Servers of a module have jobs that have given up, and are kept by " \
           "`on_failure: :keep`.",                                              \

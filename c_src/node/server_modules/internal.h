@@ -4,6 +4,7 @@
 #define QUORATE_NODE_SERVER_MODULES_INTERNAL_H
 
 #include "metrics/call_window.h"
+#include "metrics/outcomes.h"
 #include "node/calls/handlers.h"
 #include "node/server_modules/server_modules.h"
 #include "node/shared/node.h"
@@ -11,6 +12,7 @@
 enum {
     SERVER_MODULES_MAX = 100,   /* further modules share the row "(other)" */
     SERVER_EXCEPTIONS_MAX = 10, /* groups of one module */
+    WORK_KINDS = 4,             /* see given_up.c */
     JOB_LIMITS_MAX = 100,
     JOB_LIMIT_NAME_MAX = 64,
     SERVER_REPORT_SIZE_MAX = 256 * 1024,
@@ -32,15 +34,24 @@ struct module_exception {
     uint8_t data[];
 };
 
+/* One kind of a module's work. */
+struct module_work {
+    struct outcomes latest;
+    struct outcomes alarming; /* when too many had last failed */
+    uint64_t warn_until_ms;
+};
+
 struct module_row {
-    struct bytes name; /* in `data` */
-    uint64_t used_ms;  /* when it last had servers, or a report */
+    struct bytes name;      /* in `data` */
+    uint64_t kept_until_ms; /* for its outcomes, even if it is unused */
+    uint64_t used_ms;       /* when it last had servers, or a report */
     struct server_counts servers;
     struct module_gauges gauges;
     struct call_counts own; /* of this member's workers, since the row began */
     uint64_t cut_jobs;      /* idem */
     uint64_t failed_jobs;   /* idem */
     struct call_window window;
+    struct module_work work[WORK_KINDS];
     struct module_exception *exceptions[SERVER_EXCEPTIONS_MAX]; /* or NULL */
     uint8_t data[];
 };
@@ -97,6 +108,10 @@ void server_modules_count(struct node *node);
 /* Replaces the gauges of a worker. */
 void server_modules_put_gauges(struct node *node, struct bytes worker,
                                const struct gauge_share *shares, size_t count);
+
+/* given_up.c: takes the `outcomes` of a row in a report. */
+void given_up_take(struct node *node, struct module_row *row,
+                   struct bytes outcomes);
 
 /* limits.c: takes one element of `limits` in a report. */
 void job_limits_take(struct node *node, struct bytes term);

@@ -6,6 +6,7 @@
  *
  *   table.c    which modules have a row
  *   reports.c  reads and relays the reports
+ *   given_up.c work that fails for good
  *   answers.c  quorate:server_modules(), and the dashboard's view
  *   metrics.c  for Prometheus */
 #ifndef QUORATE_NODE_SERVER_MODULES_SERVER_MODULES_H
@@ -33,5 +34,17 @@ struct raising_module {
 /* Finds the modules whose calls keep raising. `*position` begins with 0. */
 bool server_modules_next_raising(const struct node *node, size_t *position,
                                  struct raising_module *ret_module);
+
+/* A kind of work of a module that has lately failed too often. */
+struct given_up {
+    struct bytes module;
+    const char *kind; /* "job", "cast", "task" or "message" */
+    uint32_t failed;
+    uint32_t count; /* of the last outcomes at that time */
+};
+
+/* `*position` begins with 0. */
+bool server_modules_next_given_up(const struct node *node, size_t *position,
+                                  struct given_up *ret_found);
 
 #endif

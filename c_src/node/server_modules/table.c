@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * A module has a row while it has servers or calls, and for five more minutes.
- */
+ * After work has failed it stays longer (given_up.c). */
 #include "base/mem.h"
 #include "node/server_modules/internal.h"
 #include "registry/servers.h"
@@ -160,7 +160,8 @@ static void expire(struct server_modules *own, uint64_t now_ms)
     for (size_t i = 0; i < own->count; i++) {
         struct module_row *row = own->rows[i];
 
-        if (now_ms <= row->used_ms + UNUSED_MS) {
+        if (now_ms <= row->used_ms + UNUSED_MS ||
+            now_ms <= row->kept_until_ms) {
             own->rows[kept++] = row;
             continue;
         }

@@ -9,16 +9,22 @@
 -module(quorate_server_metrics).
 
 -export([new/0, begin_call/1, end_call/2, plain_call/1, exception/2, job/2, module/1]).
+-export([outcomes/1, outcomes/2]).
 -export([take_counts/0, take_exceptions/0, put_report/1, has_report/0, take_report/0]).
 
--export_type([call/0, counts/0]).
+-export_type([call/0, counts/0, outcomes/0]).
 
 -opaque call() :: atomics:atomics_ref() | none
                 | {atomics:atomics_ref(), Weight :: pos_integer(), BeganUs :: integer()}.
 %% `buckets' are those of HISTOGRAM_NETWORK (metrics/histogram.h).
 -type counts() :: #{calls | errors | raised | exceptions | cut_jobs | failed_jobs | job_errors
                     | sum_us => non_neg_integer(),
-                    buckets => [non_neg_integer()]}.
+                    buckets => [non_neg_integer()],
+                    outcomes => #{work() => {Succeeded :: non_neg_integer(),
+                                             Failed :: non_neg_integer()}}}.
+-type work() :: job | cast | task | message.
+%% Work that has ended. `failed': for good.
+-type outcomes() :: {work(), succeeded | failed, Count :: pos_integer()}.
 
 -define(COUNTERS, ?MODULE).
 -define(PENDING, quorate_server_exceptions).
@@ -38,6 +44,9 @@
 -define(SUM_US, 8).
 -define(FIRST_BUCKET, 9).
 -define(LAST_BUCKET, 25).
+%% Each kind of work has a counter of its successes, followed by that of its failures.
+-define(OUTCOMES, #{job => 26, cast => 28, task => 30, message => 32}).
+-define(SIZE, 33).
 -define(FIRST_BOUND_US, 100).
 
 %% @doc Creates the tables. The calling process owns them.
@@ -81,10 +90,7 @@ end_call(_, Result) ->
 %% @doc Counts the answer of the calling server to gen_server:call/3, whose caller counts nothing.
 -spec plain_call(Result :: term()) -> ok.
 plain_call(Result) ->
-    case get(?MODULE) of
-        undefined ->
-            _ = put(?MODULE, own_counters()),
-            plain_call(Result);
+    case cached_counters() of
         none ->
             ok;
         Counters ->
@@ -120,6 +126,13 @@ job(What, Id) ->
         {Counters, was_cut} -> atomics:add(Counters, ?CUT_JOBS, 1);
         {Counters, has_failed} -> atomics:add(Counters, ?FAILED_JOBS, 1)
     end.
+
+%% @doc Counts outcomes of the calling server.
+-spec outcomes(outcomes()) -> ok.
+outcomes(Outcomes) -> add_outcomes(cached_counters(), Outcomes).
+
+-spec outcomes(quorate:id(), outcomes()) -> ok.
+outcomes(Id, Outcomes) -> add_outcomes(counters(module(Id)), Outcomes).
 
 %% @doc Returns the name of a server's module, as its id has it.
 -spec module(quorate:id()) -> binary().
@@ -167,6 +180,18 @@ first_call(#{module := Module, id := Id} = Address) ->
         Counters -> ok = persistent_term:put({?MODULE, Module}, Counters), begin_call(Address)
     end.
 
+add_outcomes(none, _) -> ok;
+add_outcomes(Counters, {Kind, succeeded, Count}) ->
+    atomics:add(Counters, map_get(Kind, ?OUTCOMES), Count);
+add_outcomes(Counters, {Kind, failed, Count}) ->
+    atomics:add(Counters, map_get(Kind, ?OUTCOMES) + 1, Count).
+
+cached_counters() ->
+    case get(?MODULE) of
+        undefined -> _ = put(?MODULE, own_counters()), get(?MODULE);
+        Counters -> Counters
+    end.
+
 own_counters() ->
     case ets:whereis(?COUNTERS) =/= undefined andalso quorate_server_table:scope() =:= <<>> of
         true ->
@@ -187,7 +212,7 @@ counters(Module) ->
             {[], Size} when Size >= ?MODULES_MAX, Module =/= ?OTHER ->
                 counters(?OTHER);
             {[], _} ->
-                _ = ets:insert_new(?COUNTERS, {Module, atomics:new(?LAST_BUCKET, [])}),
+                _ = ets:insert_new(?COUNTERS, {Module, atomics:new(?SIZE, [])}),
                 counters(Module)
         end
     catch
@@ -200,7 +225,15 @@ take(Counters) ->
     Pairs = lists:zip([calls, errors, raised, exceptions, cut_jobs, failed_jobs, job_errors,
                        sum_us], Numbers),
     Taken = maps:from_list([Pair || {_, Number} = Pair <- Pairs, Number > 0]),
-    case lists:sum(Buckets) > 0 of
-        true -> Taken#{buckets => Buckets};
-        false -> Taken
+    with_outcomes(Counters, case lists:sum(Buckets) > 0 of
+                                true -> Taken#{buckets => Buckets};
+                                false -> Taken
+                            end).
+
+with_outcomes(Counters, Counts) ->
+    Taken = [{Kind, {atomics:exchange(Counters, At, 0), atomics:exchange(Counters, At + 1, 0)}}
+             || {Kind, At} <- maps:to_list(?OUTCOMES)],
+    case [Pair || {_, Numbers} = Pair <- Taken, Numbers =/= {0, 0}] of
+        [] -> Counts;
+        Ended -> Counts#{outcomes => maps:from_list(Ended)}
     end.

@@ -39,7 +39,7 @@ add({job, Name, Call, #{if_exists := IfExists} = Fields}, Meta, Server) ->
             ok = tell_story(dropped, Name, Server),
             ok = quorate_server_failures:log_refused(IfExists, Name, find(key(Name), Server),
                                                      Server#server.id),
-            Server;
+            count_dropped(Name, Meta, Server);
         false ->
             add({job, Name, Call, maps:remove(if_exists, Fields)}, Meta, Server)
     end;
@@ -48,6 +48,7 @@ add({job, Name, Call, Given}, Meta, #server{id = Id} = Before) ->
     ok = quorate_server_failures:log_dropped([{Key, find(Key, Before)}],
                                              "a new job has the same name", Id),
     ok = tell_story(replaced, Name, Before),
+    ok = count_lost(find(Key, Before), Before),
     Fields = quorate_server_failures:with_default(Given, Before),
     Job = new(Call, count_replaced(Name, Meta, Fields, Before), Meta),
     Noted = quorate_server_doubt:note_canceled(Name, Before),
@@ -100,6 +101,7 @@ report_hung(#server{id = Id} = Server) ->
     Left = [{At + ?HUNG_MS - Now, Name}
             || #run{progress_at = At, name = Name} <- quorate_server_tasks:jobs(Server)],
     ok = quorate_server_health:jobs_hung([Name || {Ms, Name} <- Left, Ms =< 0], Id),
+    ok = report_dropped(Server),
     case Left of
         [] -> none;
         _ -> quorate_deadline:in(max(?HUNG_LOOK_MS, element(1, lists:min(Left))))
@@ -243,6 +245,34 @@ count_replaced(Name, #{timer := Timer}, Fields, #server{id = Id} = Server) ->
 count_replaced(_, _, Fields, _) ->
     Fields.
 
+%% Health shows a failed job for as long as it is kept. Only a new job ends it for good.
+count_lost(#{at := failed}, Server) -> quorate_server_outcomes:count({job, failed, 1}, Server);
+count_lost(_, _) -> ok.
+
+%% Dropping a firing is the purpose of `if_exists'. But an attempt without a timeout that makes no
+%% progress may never end, and neither would the drops.
+count_dropped(Name, #{timer := _}, Before) ->
+    case {quorate_server_tasks:find_named(Name, Before), find(key(Name), Before)} of
+        {#run{progress_at = At, dropped = Earlier} = Run, #{} = Item}
+          when not is_map_key(timeout, Item) ->
+            Count = case quorate_server_run:clock() - At >= quorate_health_config:late_ms() of
+                        true -> Earlier + 1;
+                        false -> 0
+                    end,
+            Server = quorate_server_tasks:update(Run#run{dropped = Count}, Before),
+            ok = report_dropped(Server),
+            Server;
+        _ ->
+            Before
+    end;
+count_dropped(_, _, Server) ->
+    Server.
+
+report_dropped(Server) ->
+    quorate_server_health:firings_dropped(
+      [{Name, Count} || #run{name = Name, dropped = Count} <- quorate_server_tasks:jobs(Server),
+                        Count > 0], Server).
+
 move(Move, Item) -> quorate_server_job_states:move(Move, quorate_server_table:now(), Item).
 
 in_state(State, Items) ->
@@ -298,6 +328,7 @@ ended({ok, _} = Result, Key, Item, #server{id = Id} = Server) ->
     ok = quorate_server_waits:warn_untaken(Key, Item, Server),
     case fits(Result) of
         true ->
+            ok = quorate_server_outcomes:count({job, succeeded, 1}, Server),
             store(Key, move({succeed, encode(Result)}, Item), Server);
         false ->
             ok = log_end(Key, "its result is larger than 16 MiB", {limit, size},
@@ -336,6 +367,7 @@ give_up(Reason, Key, Item, Server) ->
     Noted = quorate_server_failures:note_saved_errors(Key, Item, Reason, Server),
     Finished = move({give_up, cause(Reason), encode({exit, Reason})}, Noted),
     ok = quorate_server_failures:gave_up(Key, Finished, Reason, Server),
+    ok = quorate_server_outcomes:count({job, failed, 1}, Server),
     store(Key, Finished, Server).
 
 with_error(Reason, #{on_failure := keep} = Item) ->

@@ -28,7 +28,9 @@
               %% steps that were opened afterwards; and how often a timer has replaced this task.
               raised = none :: {Name :: binary(), pid(), Later :: #{binary() => true}} | none
                              | warned,
-              replaced = 0 :: non_neg_integer()}).
+              replaced = 0 :: non_neg_integer(),
+              %% The firings that `if_exists' has dropped in a row while this job seemed to hang.
+              dropped = 0 :: non_neg_integer()}).
 
 %% Tags what the function of a job returns after quorate_server:snooze/1.
 -define(SNOOZE, '$quorate_snooze').

@@ -288,8 +288,8 @@ correct_or_wait(Now, Outbox, Server) ->
                                                                       Server))
     end.
 
-wait(Now, Outbox, #server{id = Id, attempts = Attempts, options = Options} = Server) ->
-    ok = quorate_server_health:outbox(Now, Outbox, Id),
+wait(Now, Outbox, #server{attempts = Attempts, options = Options} = Server) ->
+    ok = quorate_server_health:outbox(Now, Outbox, Server),
     Look = case Options of
                #{sleep_after := infinity} -> ?LOOK_MS;
                #{sleep_after := Ms} -> 2 * Ms + ?LOOK_MS

@@ -126,9 +126,11 @@ share_trace(_, _) ->
 committed({{error, Reason}, unknown}) ->
     exit({not_saved, Reason});
 committed({ok, Server}) ->
+    ok = quorate_server_outcomes:committed(succeeded, Server),
     {ok, quorate_server_timers:arm(Server)};
 committed({{error, skipped}, _} = Skipped) ->
     Skipped;
 committed({Error, Server}) ->
+    ok = quorate_server_outcomes:committed(failed, Server),
     ok = (quorate_host:worker()):count_failure(failed_checkpoints),
     {Error, quorate_server_timers:pause(Server)}.

@@ -2,8 +2,8 @@
 %% @private
 %% @doc Reports a server's problems to the health checks (quorate_server_findings), and clears them
 %% when they are over: timers and work that keep failing, held work, work that a timer keeps
-%% replacing, hung jobs, a state that can't be loaded, and request ids that are refused after a
-%% wrong clock. A part of the server's process.
+%% replacing, hung jobs, late messages, a state that can't be loaded, and request ids that are
+%% refused after a wrong clock. A part of the server's process.
 %%
 %% What it has reported is in the process dictionary, because the rollback of a batch must not undo
 %% it.
@@ -13,7 +13,7 @@
 
 -export([timer_failed/1, loaded/3, not_started/3, waits/2, outbox/3, outbox_refused/2]).
 -export([request_found/2, horizon/1]).
--export([outbox_full/3, timer_replaced/5, task_ended/3, jobs_hung/2]).
+-export([outbox_full/3, timer_replaced/5, task_ended/3, jobs_hung/2, firings_dropped/2]).
 
 %% After this many failures in a row a timer or an item of the outbox is reported.
 -define(FAILURES_MIN, 3).
@@ -30,6 +30,11 @@
 -define(FULL, '$quorate_full_outbox').
 -define(FULL_LOGGED, '$quorate_full_outbox_logged').
 -define(LOG_MS, 60000).
+%% For each queue of messages, the oldest first: a monotonic time, and its last message then. The
+%% stored messages have no time.
+-define(MARKS, '$quorate_message_marks').
+%% Within the time after which a message is late.
+-define(MARKS_MAX, 24).
 
 %% @doc Notes why a timer has failed.
 -spec timer_failed(Reason :: term()) -> ok.
@@ -96,9 +101,10 @@ horizon(#server{id = Id, data = #data{requests = Requests}}) ->
     end.
 
 %% @doc Looks at the outbox after a change.
--spec outbox(Now :: integer(), quorate_outbox:outbox(), quorate:id()) -> ok.
-outbox(Now, Outbox, Id) ->
+-spec outbox(Now :: integer(), quorate_outbox:outbox(), #server{}) -> ok.
+outbox(Now, Outbox, #server{id = Id, module = Module}) ->
     Items = quorate_outbox:items(Outbox),
+    ok = tell(late_message, late_message(Items, Module), Id),
     Problems = maps:from_list([Found || {Key, Item} <- Items, Found <- problem(Now, Key, Item)]
                               ++ still_full(Outbox)),
     case is_map_key(held, Problems) andalso get({?MODULE, held}) =:= undefined of
@@ -178,7 +184,51 @@ jobs_hung(Names, Id) ->
             tell(hung_job, <<"job">>, Id)
     end.
 
+%% @doc Notes the jobs that seem to hang, each with the firings that were dropped for it.
+-spec firings_dropped([{Name :: term(), pos_integer()}], #server{}) -> ok.
+firings_dropped(Jobs, #server{id = Id, module = Module}) ->
+    case {[Name || {Name, Count} <- Jobs, Count >= ?FAILURES_MIN,
+                   not quorate_health_config:accepts(Module, timer)], get({?MODULE, dropped})} of
+        {[], _} ->
+            tell(dropped, undefined, Id);
+        {_, {told, <<_/binary>>}} ->
+            ok;
+        {Names, _} ->
+            logger:warning("quorate: server ~ts keeps dropping the firings of a timer, because the "
+                           "jobs ~0tP neither end nor save a step; if they hang, interrupt them, "
+                           "and give them a timeout",
+                           [quorate_log:text(Id), quorate_redact:term(Names), 30]),
+            tell(dropped, <<"a job hangs, and needs a timeout; if_exists drops its later runs">>,
+                 Id)
+    end.
+
 %% Internals
+
+late_message(Items, Module) ->
+    Now = quorate_deadline:now_ms(),
+    LateMs = quorate_health_config:late_ms(),
+    Before = case get(?MARKS) of undefined -> #{}; Known -> Known end,
+    Marks = [{Key, marks(Now, LateMs, Queue, maps:get(Key, Before, []))}
+             || {{send, _, _} = Key, #{at := At} = Queue} <- Items, At =/= held],
+    _ = put(?MARKS, maps:from_list(Marks)),
+    case [Receiver || {{send, Receiver, _}, [{Oldest, _} | _]} <- Marks, Now - Oldest >= LateMs,
+                      not quorate_health_config:accepts(Module, message)] of
+        [] -> undefined;
+        [Receiver | _] -> <<"a message to \"", (short(Receiver))/binary, "\" waits">>
+    end.
+
+%% A mark stays for as long as one of its messages is in the queue.
+marks(Now, LateMs, #{messages := Messages} = Queue, Before) ->
+    First = quorate_outbox:message_number(quorate_outbox:first_message(Queue)),
+    Last = quorate_outbox:message_number(lists:last(Messages)),
+    case lists:reverse(lists:dropwhile(fun({_, Number}) -> Number < First end, Before)) of
+        [{At, Number} | _] = Kept when Number =:= Last; Now - At < LateMs div ?MARKS_MAX ->
+            lists:reverse(Kept);
+        Kept ->
+            lists:reverse(Kept, [{Now, Last}])
+    end.
+
+short(Receiver) -> binary_part(Receiver, 0, min(byte_size(Receiver), ?RECEIVER_MAX)).
 
 ahead(Ms) when Ms > 0 -> <<(integer_to_binary(ceil(Ms / 60000)))/binary, " min ahead">>;
 ahead(_) -> undefined.
@@ -256,8 +306,7 @@ problem(Now, Key, #{failures := Failures, since := Since, at := At, reason := Re
         %% After a temporary error the trouble is the receiver's: an outage, a quarantine or a full
         %% outbox. So the finding names the receiver.
         {{send, Receiver, _}, #{is_postponed := true}} ->
-            Name = binary_part(Receiver, 0, min(byte_size(Receiver), ?RECEIVER_MAX)),
-            [{work, <<"message: ", Reason/binary, " at \"", Name/binary, "\"">>}];
+            [{work, <<"message: ", Reason/binary, " at \"", (short(Receiver))/binary, "\"">>}];
         _ -> [{work, <<(kind(Key))/binary, ": ", Reason/binary>>}]
     end;
 problem(_, _, _) ->

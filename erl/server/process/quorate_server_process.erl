@@ -256,6 +256,7 @@ unless_full(Callback, Message, #server{id = Id, dropped = Dropped} = Server) ->
                                     [quorate_log:text(Id), Dropped + 1]);
                 _ -> ok
             end,
+            ok = quorate_server_outcomes:handled(Callback, [Message], ignored, Server),
             Server#server{dropped = Dropped + 1}
     end.
 
@@ -328,7 +329,8 @@ call(Request, Caller, Meta, Before) ->
 %% Runs a callback that has no caller. touch/1 restarts the time of `delete_after', which also
 %% begins if a task or a message causes the first write.
 notify(Callback, Args, Meta, Before) ->
-    Server = deliver(Callback, Args, Meta, Before),
+    {Outcome, Server} = deliver(Callback, Args, Meta, Before),
+    ok = quorate_server_outcomes:handled(Callback, Args, Outcome, Server),
     case has_state(Before) of
         true -> Server;
         false -> touch(Server)
@@ -340,15 +342,15 @@ deliver(Callback, Args, Meta, Before) ->
     case Loaded =:= ok andalso erlang:function_exported(Module, Callback, length(Args) + 1) of
         true ->
             case callback(Callback, Args, Meta, Server) of
-                {{ok, Result}, Next} -> carry_out(Result, Meta, Next);
-                {_, Next} -> Next
+                {{ok, Result}, Next} -> {succeeded, carry_out(Result, Meta, Next)};
+                {_, Next} -> {failed, Next}
             end;
         false ->
             logger:warning("quorate: server ~ts ignores a message because it has no ~ts/~b, or "
                            "no state: ~0tP",
                            [quorate_log:text(Id), Callback, length(Args) + 1,
                             quorate_redact:term(lists:last(Args)), 20]),
-            Server
+            {ignored, Server}
     end.
 
 %% Takes the result of a linked process: a delivery or a projection of the outbox, or a task.

@@ -6,13 +6,14 @@
 -module(quorate_server_worker).
 
 -export([relocate/3, follow/4, may_run/4, count_failure/1, count_exception/2, begin_timer/3]).
--export([note_gave_up/2, note_loading/1, time/2]).
+-export([count_outcomes/1, note_gave_up/2, note_loading/1, time/2]).
 
 -callback relocate(quorate:id(), module(), non_neg_integer()) -> boolean().
 -callback follow(quorate:id(), Arguments :: map(), module(), Options :: map()) -> ok.
 -callback may_run(quorate:id(), Arguments :: map(), module(), Options :: map()) -> boolean().
 -callback count_failure(failed_calls | failed_checkpoints | no_code) -> ok.
 -callback count_exception(atom(), quorate_server_callback:exception()) -> ok.
+-callback count_outcomes(quorate_server_metrics:outcomes()) -> ok.
 -callback note_gave_up(quorate:id(), quorate_server_gave_up:job()) -> ok.
 -callback note_loading(boolean()) -> ok.
 -callback time(quorate_clock:kind(), integer()) -> integer().
@@ -89,6 +90,10 @@ count_exception(Callback, Exception) ->
         _ ->
             ok
     end.
+
+%% @doc Counts work of the calling server that has ended, except in a test.
+-spec count_outcomes(quorate_server_metrics:outcomes()) -> ok.
+count_outcomes(Outcomes) -> quorate_server_metrics:outcomes(Outcomes).
 
 %% @doc Notes a job that has given up and is not kept, for the dashboard, except in a test.
 -spec note_gave_up(quorate:id(), quorate_server_gave_up:job()) -> ok.

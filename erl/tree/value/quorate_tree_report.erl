@@ -219,6 +219,9 @@ failing_timer([{Path, Module, postponed} | _]) ->
 failing_timer([{Path, Module, set_aside} | _]) ->
     text(subject(Path, Module, []), "a timer that crashed it is set aside; call "
          "Quorate.Tree.resend/2. The setting tree_retry_timers prevents this");
+failing_timer([{Path, Module, stopped} | _]) ->
+    text(subject(Path, Module, []), "the timer on which it has stopped is set aside; call "
+         "Quorate.Tree.resend/2, or accept that with health_accepts");
 failing_timer([]) ->
     <<>>.
 

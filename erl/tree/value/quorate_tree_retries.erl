@@ -75,18 +75,24 @@ keep(New, _) ->
     New.
 
 %% @doc Lists the processes with a postponed timer, and those whose loop has ended because a crash
-%% has set its timer aside.
+%% or a stop has set its timer aside. A countdown that is over looks the same, so the setting
+%% `health_accepts' can leave these out.
 -spec failing([{quorate_tree:path(), #proc{}}], [quorate_tree_value:aside()]) ->
-          [{quorate_tree:path(), module(), postponed | set_aside}].
+          [{quorate_tree:path(), module(), postponed | set_aside | stopped}].
 failing(Procs, Aside) ->
     [{Path, Module, postponed}
      || {Path, #proc{module = Module, saved = #{retries := _}}} <- Procs]
-        ++ [{Path, Module, set_aside}
-            || {Path, message, #{has_crashed := true, pending := Timers}} <- Aside,
+        ++ [{Path, Module, Why}
+            || {Path, message, #{pending := Timers} = Ended} <- Aside, Why <- cause(Ended),
                {_, #proc{module = Module, saved = #{} = Entry}} <- [lists:keyfind(Path, 1, Procs)],
-               not lists:all(fun(Timer) -> runs_again(Timer, Entry) end, Timers)].
+               not lists:all(fun(Timer) -> runs_again(Timer, Entry) end, Timers),
+               not quorate_health_config:accepts(Module, timer)].
 
 %% Internals
+
+cause(#{has_crashed := true}) -> [set_aside];
+cause(#{has_stopped := true}) -> [stopped];
+cause(#{}) -> [].
 
 find(Item, #{retries := Retries}) ->
     case [Retry || quorate_tree_item:is_message(Item), {Hash, Due, _, _} = Retry <- Retries,

@@ -22,6 +22,7 @@ cases() ->
      a_stopping_node_deletes_nothing, a_poller_reconnects, a_state_machine_reconnects,
      a_poller_reconnects_after_a_sleep, an_endless_outage_is_noted, a_countdown_stops_once,
      an_only_timer_stops_once, a_doubtful_poller_can_be_resent,
+     a_finished_countdown_can_be_accepted,
      only_the_first_init_begins_the_loop, a_poller_is_read_after_its_timer_has_fired].
 
 a_signal_to_itself_ends_a_root(Config) -> on_node(Config, fun() ->
@@ -161,8 +162,24 @@ a_doubtful_poller_can_be_resent(Config) -> on_node(Config, fun() ->
     disconnect(),
     ?awaitMatch([<<"child a (tree_own_stops_SUITE): the timer on which it has stopped", _/binary>>],
                 [Text || {_, Text} <- quorate_server_findings:list(set_aside)]),
+    ?awaitMatch(#{timers_failing := {1, [{_, <<"child a (tree_own_stops_SUITE): the timer on ",
+                                                _/binary>>}]}}, quorate_server_findings:summary()),
     ok = quorate_tree:resend(tree, a),
-    await_polls(3)
+    await_polls(3),
+    ?awaitMatch([], quorate_server_findings:list(tree_timer))
+end).
+
+a_finished_countdown_can_be_accepted(Config) -> on_node(Config, fun() ->
+    start(child, {countdown, {shutdown, over}}, ?DURABLE),
+    ?awaitMatch([_], quorate_server_findings:list(tree_timer)),
+    ok = application:set_env(quorate, health_accepts, #{?MODULE => [timer]}),
+    try
+        ok = quorate:sleep(tree),
+        ?awaitMatch([{_, message}], catch aside()),
+        ?awaitMatch([], quorate_server_findings:list(tree_timer))
+    after
+        application:unset_env(quorate, health_accepts)
+    end
 end).
 
 %% The hint `start_effect' asks for such a guard.

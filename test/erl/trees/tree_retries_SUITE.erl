@@ -72,7 +72,8 @@ only_crashed_timers_return(Config) -> on_node(Config, true, fun() ->
          ?awaitMatch({_, [#{reason := message}]}, {Id, catch info(Id, set_aside)}),
          ?assertEqual({Id, []}, {Id, info(Id, timers)})
      end || Id <- [Watching | Stopping]],
-    ?assertEqual([], findings())
+    ?awaitMatch([_, _], findings()),
+    [?assertNotEqual(nomatch, string:find(Text, "on which it has stopped")) || Text <- findings()]
 end).
 
 without_the_setting(Config) -> on_node(Config, false, fun() ->

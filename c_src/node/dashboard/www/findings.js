@@ -49,6 +49,7 @@ const CHECKS = {
   workers_apart: ['NODE can’t connect to other workers'],
   servers_hung: ['Callbacks of servers hang'],
   work_failing: ['Jobs or messages keep failing'],
+  work_given_up: ['Work is given up', 'servers'],
   jobs_failed: ['Jobs of MODULE have failed', null, 'quorate jobs list --status failed --summary'],
   calls_failing: ['Calls to NODE fail', null, 'quorate trace'],
   sandbox_calls_failing: ['Calls to sandboxes fail', null, 'quorate trace'],
