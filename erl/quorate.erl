@@ -1219,7 +1219,8 @@ history(Options) -> read_with(quorate, history, [], Options).
 %% @doc Returns the use of disks, state stores and workers with a forecast of when they are full
 %% (`resources'), whether all sandboxes would fit without a worker or a zone (`failover'), and
 %% how many are evicted or can't be (`eviction'). `tolerance' says how many lost voters the cluster
-%% and its states survive.
+%% and its states survive. The last `resources' are fixed limits without a trend, such as `locks',
+%% and the `calls' and `connections' of the member that answers.
 %% See docs/operations/scaling.md.
 %%
 %% The result is `#{member, resources => [Resource], failover => [Loss], failover_age_ms, tolerance

@@ -330,6 +330,18 @@ static void report(const struct failover *failover,
             ret_report->outcomes[0] = *outcome;
         }
     }
+    ret_report->sole_worker_count = 0;
+    for (size_t i = 0; i < failover->loss_count; i++) {
+        const struct loss *loss = &failover->losses[i];
+
+        if (loss->sole.sandboxes > 0) {
+            struct failover_sole_worker *sole =
+                &ret_report->sole_workers[ret_report->sole_worker_count++];
+
+            *sole = loss->sole;
+            memcpy(sole->name, loss->outcome.name, sizeof(sole->name));
+        }
+    }
 }
 
 bool failover_step(struct failover *failover,

@@ -16,6 +16,7 @@ enum {
     FAILOVER_WORKERS_MAX = 16, /* the largest ones are tried */
     FAILOVER_ZONES_MAX = 16,
     FAILOVER_CLASSES_MAX = 4096,
+    FAILOVER_LABELS_SIZE = 128,
 };
 
 /* What would happen after one loss. */
@@ -30,10 +31,19 @@ struct failover_outcome {
     uint32_t unchecked;
 };
 
+/* A worker that runs sandboxes whose labels no other open worker satisfies. */
+struct failover_sole_worker {
+    char name[REGISTRY_NODE_SIZE_MAX + 1];
+    uint32_t sandboxes;
+    char labels[FAILOVER_LABELS_SIZE]; /* that one of them asks for, as text */
+};
+
 /* The worker whose loss is the worst, or else the largest; then each zone. */
 struct failover_report {
     struct failover_outcome outcomes[1 + FAILOVER_ZONES_MAX];
     size_t count; /* 0: there is no worker */
+    struct failover_sole_worker sole_workers[FAILOVER_WORKERS_MAX];
+    size_t sole_worker_count;
 };
 
 struct failover;

@@ -43,6 +43,7 @@ struct need_class {
 struct loss {
     struct failover_outcome outcome;
     uint64_t rest[AMOUNTS]; /* needs of its sandboxes without a class */
+    struct failover_sole_worker sole; /* without its name */
 };
 
 struct failover {

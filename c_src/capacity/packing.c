@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Packs the sandboxes that a loss displaces into the remaining workers. */
+#include "base/ascii.h"
 #include "base/fields.h"
 #include "capacity/internal.h"
 #include "registry/custom.h"
@@ -25,6 +26,44 @@ static bool has_labels(const struct worker *worker, struct bytes labels)
         }
     }
     return true;
+}
+
+/* Writes "gpu=yes, zone!=a". */
+static void describe_labels(struct bytes labels, char *text, size_t size)
+{
+    struct fields fields = fields_of(labels);
+    size_t at = 0;
+
+    while (fields_more(&fields)) {
+        bool is_required = take_u8(&fields) != 0;
+        struct bytes key = take_block(&fields, 0, SIZE_MAX);
+        struct bytes value = take_block(&fields, 0, SIZE_MAX);
+        const struct bytes parts[] = {bytes_of_string(at > 0 ? ", " : ""), key,
+                                      bytes_of_string(is_required ? "=" : "!="),
+                                      value};
+
+        for (size_t i = 0; i < sizeof(parts) / sizeof(parts[0]); i++) {
+            at += ascii_copy_printable(text + at, size - at, parts[i]);
+        }
+    }
+}
+
+/* Notes a class that no remaining worker may run, if its labels are the reason,
+ * and the lost worker has them. */
+static void note_sole_worker(struct failover *failover, size_t index,
+                             const struct need_class *needs)
+{
+    struct loss *loss = &failover->losses[index];
+    const struct row *lost =
+        map_get(&failover->rows_by_name, bytes_of_string(loss->outcome.name));
+
+    if (!loss->outcome.is_zone && failover->row_count > 1 &&
+        needs->labels.size > 0 && lost != NULL &&
+        has_labels(lost->worker, needs->labels)) {
+        loss->sole.sandboxes += needs->counts[index];
+        describe_labels(needs->labels, loss->sole.labels,
+                        sizeof(loss->sole.labels));
+    }
 }
 
 /* Puts as many of `count` sandboxes on a worker as fit, and returns that. */
@@ -57,6 +96,9 @@ static size_t pack(struct failover *failover, size_t loss,
             has_worker = true;
             count -= fill(row, needs->need, count);
         }
+    }
+    if (!has_worker && count > 0) {
+        note_sole_worker(failover, loss, needs);
     }
     *(has_worker ? &outcome->no_capacity : &outcome->no_worker) += count;
     return 1 + i * (needs->labels.size > 0 ? TERM_WORK : 1);

@@ -130,12 +130,22 @@ static void set_origin(struct peer *peer)
     listener_wait(peer);
 }
 
-static bool is_full(const struct peers *peers)
+size_t peers_connection_count(const struct peers *peers)
+{
+    return peers->connection_count;
+}
+
+size_t peers_accepted_max(const struct peers *peers)
 {
     size_t kept = peers->connections_max / DESCRIPTORS_SHARE;
 
     kept = kept < DIALS_KEPT ? kept : DIALS_KEPT;
-    return peers->connection_count >= peers->connections_max - kept;
+    return peers->connections_max - kept;
+}
+
+static bool is_full(const struct peers *peers)
+{
+    return peers->connection_count >= peers_accepted_max(peers);
 }
 
 static void free_refused(uv_handle_t *handle)

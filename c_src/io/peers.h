@@ -121,6 +121,9 @@ bool peers_name_may_be_taken(const struct peers *peers);
 uint32_t peers_creation(const struct peers *peers);
 const struct peers_counters *peers_counters(const struct peers *peers);
 size_t peers_link_count(const struct peers *peers); /* links that are up */
+/* All connections, and the number of them at which no more are accepted. */
+size_t peers_connection_count(const struct peers *peers);
+size_t peers_accepted_max(const struct peers *peers);
 
 /* Starts connecting, unless there is a link or an attempt already. `address` is
  * numeric, with `port`; NULL resolves the host in the name and asks its epmd.

@@ -25,7 +25,9 @@ static void cell_amount(struct buf *text, struct bytes row, const char *path)
 
     if (!term_has_type(amount, ETF_INTEGER)) {
         buf_put_u8(text, '-');
-    } else if (term_is(resource, "disk") || term_is(resource, "states")) {
+    } else if (term_is(resource, "disk") || term_is(resource, "states") ||
+               term_is(resource, "config_bytes") ||
+               term_is(resource, "call_bytes")) {
         put_size(text, term_double(amount));
     } else if (term_is(resource, "memory")) {
         put_size(text, term_double(amount) * 1024 * 1024);
@@ -36,10 +38,23 @@ static void cell_amount(struct buf *text, struct bytes row, const char *path)
     }
 }
 
+static bool has_trend(struct bytes resource)
+{
+    for (int i = 0; i < CAPACITY_RESOURCES; i++) {
+        if (term_is(resource,
+                    capacity_resource_name((enum capacity_resource)i))) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static void cell_forecast(struct buf *text, struct bytes row, const char *path)
 {
     if (term_is(term_get(row, "limit"), "undefined")) {
         buf_printf(text, "no limit");
+    } else if (!has_trend(term_get(row, "resource"))) {
+        buf_put_u8(text, '-');
     } else if (term_is(term_get(row, "trend"), "unknown")) {
         buf_printf(text, "too little data");
     } else if (term_is(term_get(row, "trend"), "steady")) {

@@ -11,8 +11,6 @@
 #include "registry/id_buf.h"
 #include "state/coordinator.h"
 
-enum { CALLS_BYTES_MAX = 512 * 1024 * 1024 /* arguments of all requests */ };
-
 struct validation; /* validation.c */
 
 /* The session in which this member numbers its commands (retries.c). */

@@ -71,6 +71,16 @@ struct request *requests_next(const struct node *node, size_t *position)
     return map_next(&node->calls->requests, position);
 }
 
+size_t requests_count(const struct node *node)
+{
+    return node->calls->requests.count;
+}
+
+size_t requests_size(const struct node *node)
+{
+    return node->calls->request_bytes;
+}
+
 /* Such a call is meant to wait, so it is neither slow, nor has it failed at its
  * timeout. */
 static bool is_long_poll(const struct request *request)

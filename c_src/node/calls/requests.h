@@ -203,4 +203,10 @@ void requests_submitted(struct node *node, const struct command *command);
  * requests waiting for them. */
 struct request *requests_next(const struct node *node, size_t *position);
 
+enum { CALLS_BYTES_MAX = 512 * 1024 * 1024 /* arguments of all requests */ };
+
+/* The number of pending requests, and the size of their arguments. */
+size_t requests_count(const struct node *node);
+size_t requests_size(const struct node *node);
+
 #endif

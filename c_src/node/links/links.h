@@ -88,6 +88,7 @@ void links_reload_tls(struct node *node);
 void links_leave(struct node *node);
 
 struct tls *links_tls(const struct node *node); /* NULL: no encryption */
+const struct peers *links_peers(const struct node *node);
 /* Returns Unix time in seconds; 0: no certificate. */
 uint64_t links_certificate_expiry_s(const struct node *node);
 struct inbox *links_inbox(const struct node *node);

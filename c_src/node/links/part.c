@@ -92,6 +92,11 @@ void links_reload_secrets(struct node *node)
     links_reload_tls(node);
 }
 
+const struct peers *links_peers(const struct node *node)
+{
+    return node->links->peers;
+}
+
 struct tls *links_tls(const struct node *node)
 {
     return node->links->tls;

@@ -22,4 +22,8 @@ extern const struct part locks_part;
  * restores whose steps are complete. */
 void locks_turn(struct node *node);
 
+/* The calls of await_unlock that wait at this member, and their limit. */
+uint32_t locks_count_standbys(const struct node *node);
+uint32_t locks_standbys_max(const struct node *node);
+
 #endif

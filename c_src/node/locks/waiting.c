@@ -109,11 +109,21 @@ static void forget_standby(struct node *node, struct request *request)
     node->locks->standby_count--;
 }
 
+uint32_t locks_count_standbys(const struct node *node)
+{
+    return node->locks->standby_count;
+}
+
 /* Standbys wait for long, so half of the requests are left to other calls. */
+uint32_t locks_standbys_max(const struct node *node)
+{
+    return (node->settings->requests_max + 1) / 2;
+}
+
 static bool admit_standby(struct node *node, struct request *request)
 {
     if (request->forget == NULL &&
-        node->locks->standby_count < (node->settings->requests_max + 1) / 2) {
+        node->locks->standby_count < locks_standbys_max(node)) {
         node->locks->standby_count++;
         request->forget = forget_standby;
     }

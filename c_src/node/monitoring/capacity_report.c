@@ -3,6 +3,7 @@
 #include "base/numbers.h"
 #include "etf/build.h"
 #include "node/monitoring/internal.h"
+#include "node/monitoring/limits.h"
 #include "node/monitoring/tolerance.h"
 #include "node/postgres/postgres.h"
 #include "node/states/states.h"
@@ -14,7 +15,8 @@ static_assert((int)CAPACITY_CPU == (int)HEALTH_FORECASTS,
               "members exchange the forecasts of their storage");
 
 enum {
-    ROWS_MAX = MEMBERS_MAX * HEALTH_FORECASTS + CAPACITY_RESOURCES,
+    ROWS_MAX =
+        MEMBERS_MAX * HEALTH_FORECASTS + CAPACITY_RESOURCES + LIMITS_COUNT,
     SAMPLE_MIN = 200, /* sandboxes, for their average size */
     TIME_SIZE_MAX = 64,
 };
@@ -22,7 +24,7 @@ enum {
 /* --- quorate:capacity() --------------------------------------------------- */
 
 struct row {
-    enum capacity_resource resource;
+    const char *resource;
     struct bytes member; /* empty: the cluster */
     struct health_forecast forecast;
 };
@@ -33,7 +35,7 @@ static void put_row(struct buf *result, const struct row *row)
     bool is_known = forecast->hours >= TRENDS_HOURS_MIN;
     struct term_map map = term_map_begin(result);
 
-    pair_atom(&map, "resource", capacity_resource_name(row->resource));
+    pair_atom(&map, "resource", row->resource);
     pair_optional_atom(&map, "member", row->member);
     pair_u64(&map, "used", forecast->used);
     pair_u64_if(&map, "limit", forecast->limit != 0, forecast->limit);
@@ -64,12 +66,14 @@ static size_t add_members(const struct node *node,
         const struct neighbour *neighbour = neighbour_of(node, member);
 
         if (member == node->self) {
-            rows[count++] = (struct row){resource, member->name,
-                                         capacity_forecast(node, resource)};
+            rows[count++] =
+                (struct row){capacity_resource_name(resource), member->name,
+                             capacity_forecast(node, resource)};
         } else if (member->is_up && neighbour != NULL && neighbour->has_said &&
                    neighbour->said.forecasts[resource].limit != 0) {
-            rows[count++] = (struct row){resource, member->name,
-                                         neighbour->said.forecasts[resource]};
+            rows[count++] =
+                (struct row){capacity_resource_name(resource), member->name,
+                             neighbour->said.forecasts[resource]};
         }
     }
     return count;
@@ -77,6 +81,7 @@ static size_t add_members(const struct node *node,
 
 static void put_resources(struct buf *result, const struct node *node)
 {
+    const struct limits limits = limits_measure(node);
     struct row rows[ROWS_MAX];
     size_t count = 0;
 
@@ -86,9 +91,20 @@ static void put_resources(struct buf *result, const struct node *node)
         if (i < HEALTH_FORECASTS) {
             count += add_members(node, resource, &rows[count]);
         } else {
-            rows[count++] = (struct row){resource, bytes_of(NULL, 0),
+            rows[count++] = (struct row){capacity_resource_name(resource),
+                                         bytes_of(NULL, 0),
                                          capacity_forecast(node, resource)};
         }
+    }
+    for (size_t i = 0; i < LIMITS_COUNT; i++) {
+        const struct limit *limit = &limits.list[i];
+
+        rows[count++] = (struct row){limit->resource,
+                                     limit->is_of_member ? node->self->name
+                                                         : bytes_of(NULL, 0),
+                                     {.used = limit->used,
+                                      .limit = limit->max,
+                                      .full_in_s = HEALTH_NEVER_FULL}};
     }
     etf_put_list(result, (uint32_t)count);
     for (size_t i = 0; i < count; i++) {
@@ -274,7 +290,20 @@ void check_cluster_full_soon(const struct node *node, struct findings *findings)
                    CAPACITY_RESOURCES);
 }
 
-/* A sandbox that only one worker may run is a choice, and no finding. */
+/* A sandbox that only one worker may run is a choice, and so only a note. */
+void check_label_on_one_worker(const struct node *node,
+                               struct findings *findings)
+{
+    const struct failover_report *report = &node->monitoring->capacity.report;
+
+    for (size_t i = 0; i < report->sole_worker_count; i++) {
+        const struct failover_sole_worker *sole = &report->sole_workers[i];
+
+        findings_add(findings, bytes_of_string(sole->name), "%s; sandboxes: %u",
+                     sole->labels, (unsigned)sole->sandboxes);
+    }
+}
+
 void check_no_spare_capacity(const struct node *node, struct findings *findings)
 {
     const struct failover_report *report = &node->monitoring->capacity.report;

@@ -14,18 +14,25 @@ void check_policies_filling(const struct node *node, struct findings *findings)
     }
 }
 
-void check_revocations_filling(const struct node *node,
-                               struct findings *findings)
+uint32_t checks_count_revocations(const struct node *node)
 {
     struct cursor entries =
         cursor_of(revocations_bytes(&node->machine.revocations));
     uint64_t now_s = sys_wall_s();
     struct revocation entry;
-    unsigned count = 0;
+    uint32_t count = 0;
 
     while (revocation_next(&entries, &entry)) {
         count += entry.expiry_s >= now_s;
     }
+    return count;
+}
+
+void check_revocations_filling(const struct node *node,
+                               struct findings *findings)
+{
+    unsigned count = checks_count_revocations(node);
+
     if (count * 100 >= REVOCATIONS_MAX * FILLING_PERCENT) {
         findings_add(findings, bytes_of(NULL, 0), "count: %u", count);
     }

@@ -518,6 +518,38 @@
           "At 100 %, new sandboxes are refused with `too_many_sandboxes`.",    \
           "Let sandboxes sleep; see `quorate capacity`. Stopping a "           \
           "sandbox deletes its state.")                                        \
+    CHECK(names_filling, CLUSTER, WARNING, 0,                                  \
+          "The cluster has 80 % of the 1,000,000 names that it can keep.",     \
+          "At 100 %, further names are refused.",                              \
+          "Unregister the names that are no longer needed. Servers and "       \
+          "sandboxes need none.")                                              \
+    SHARE(locks_filling, limits, CLUSTER, WARNING, 0,                          \
+          "At least 80 % of the 100,000 possible locks are held.",             \
+          "At 100 %, acquisitions fail with `too_many_locks`.",                \
+          "`quorate locks` shows the holders. Release locks sooner, or "       \
+          "let one lock cover more.")                                          \
+    SHARE(config_filling, limits, CLUSTER, WARNING, 0,                         \
+          "The cluster's configuration is at least 80 % full.",                \
+          "At 100 %, changes that enlarge it are refused.",                    \
+          "Delete values, and keep large or numerous values in servers.")      \
+    SHARE(calls_filling, limits, MEMBER, WARNING, 3000,                        \
+          "This member has 80 % of the pending calls that it allows: by "      \
+          "their number, their size, or in `await_unlock`, which may use "     \
+          "half of `requests_max`.",                                           \
+          "At 100 %, further calls get `busy`.",                               \
+          "Spread the callers over the members, or raise `requests_max`. "     \
+          "If calls are slow, look at the other findings.")                    \
+    SHARE(connections_filling, limits, MEMBER, WARNING, 3000,                  \
+          "This member has 80 % of the connections that it allows.",           \
+          "At 100 %, no further node can connect to it.",                      \
+          "Raise its limit of open files to 8,192, or spread the nodes "       \
+          "over more members.")                                                \
+    SHARE(subscribers_filling, limits, MEMBER, WARNING, 0,                     \
+          "This member has 80 % of the 256 subscribers that "                  \
+          "`quorate:subscribe/2` allows.",                                     \
+          "At 100 %, further subscriptions are refused with `limit`.",         \
+          "Let one process on each node subscribe, and pass the events "       \
+          "on.")                                                               \
     CHECK(policies_filling, CLUSTER, WARNING, 0,                               \
           "The table of enforced isolation policies is at least 80 % full.",   \
           "At 100 %, further policies are refused with `too_many_policies`.",  \
@@ -901,6 +933,12 @@
           "the rest wait.",                                                    \
           "`quorate capacity` shows each case. Start workers, or raise their " \
           "capacity.")                                                         \
+    CHECK(label_on_one_worker, CLUSTER, NOTE, 5000,                            \
+          "No other open worker has the labels that sandboxes of this "        \
+          "worker require.",                                                   \
+          "If it stops, they wait for its return. `quorate wait --for "        \
+          "tolerance` still passes.",                                          \
+          "Give another worker these labels with `quorate worker label`.")     \
     CHECK(                                                                     \
         alerts_failing, MEMBER, WARNING, 0,                                    \
         "A receiver of alerts doesn't answer this member, or refuses its "     \

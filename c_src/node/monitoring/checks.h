@@ -6,6 +6,7 @@
  *   check_sandboxes.c  ... of workers and sandboxes
  *   check_reported.c   ... of what workers report
  *   check_itself.c     ... of the member itself: disks, certificate
+ *   limits.c           ... of tables that fill
  *   tolerance.c        ... of zones and hosts
  *   findings.c         findings with their start times
  *   neighbours.c       findings of other members
@@ -161,6 +162,7 @@ bool checks_blame_database(const struct node *node);
     void check_##name(const struct node *node, struct findings *findings);
 #define SHARED_FUNCTION(name, function, ...)
 CHECK_TABLE(CHECK_FUNCTION, SHARED_FUNCTION)
+CHECK_FUNCTION(limits, )
 CHECK_FUNCTION(reported_servers, )
 CHECK_FUNCTION(reported_sandboxes, )
 CHECK_FUNCTION(reported_timers, )

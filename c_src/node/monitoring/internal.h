@@ -86,6 +86,9 @@ typedef bool checks_sandbox_cb(const struct sandbox *sandbox);
 const struct sandbox *checks_find_unplaced(const struct registry *registry,
                                            checks_sandbox_cb *matches);
 
+/* check_security.c: those that have not expired. */
+uint32_t checks_count_revocations(const struct node *node);
+
 /* disk_watch.c: sets and clears `is_dir_missing`. */
 int disk_watch_start(struct node *node, struct buf *error) MUST_USE;
 void disk_watch_tick(struct node *node);

@@ -10,7 +10,6 @@
 #include "node/workers/agents.h"
 
 enum {
-    PARTITIONS_SUBSCRIBERS_MAX = 256,
     PARTITIONS_START_MS = 5000,  /* other members may still be starting */
     PARTITIONS_WORKER_MS = 1750, /* silence of a worker */
     PARTITIONS_REPORT_MAX = 4 * 1024 * 1024, /* bytes */

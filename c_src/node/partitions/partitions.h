@@ -52,6 +52,10 @@ void partitions_tell(struct node *node, enum api_topic topic,
                      struct bytes message);
 bool partitions_has_subscribers(const struct node *node, enum api_topic topic);
 
+enum { PARTITIONS_SUBSCRIBERS_MAX = 256 };
+
+size_t partitions_count_subscribers(const struct node *node);
+
 /* A look at who is there, as it is now. */
 enum partition_verdict partitions_verdict(struct node *node);
 

@@ -113,6 +113,11 @@ void partitions_tell(struct node *node, enum api_topic topic,
     }
 }
 
+size_t partitions_count_subscribers(const struct node *node)
+{
+    return node->partitions->subscriber_count;
+}
+
 bool partitions_has_subscribers(const struct node *node, enum api_topic topic)
 {
     LIST_FOREACH (item, &node->partitions->subscribers) {

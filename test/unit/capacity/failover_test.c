@@ -158,6 +158,10 @@ static void labels_and_custom_resources_count(void **state)
     add_sandbox(g1, 1, "#{placement => #{forbidden => #{disk => hdd}}}");
     add_sandbox(g1, 1, "#{placement => #{preferred => #{disk => ssd}}}");
     assert_string_equal(analyze(), "g1 3 0 2 0;");
+    assert_int_equal(report.sole_worker_count, 1);
+    assert_string_equal(report.sole_workers[0].name, "g1");
+    assert_int_equal(report.sole_workers[0].sandboxes, 2);
+    assert_string_equal(report.sole_workers[0].labels, "disk=ssd");
     add_sandbox(g1, 1, gpu);
     add_sandbox(g1, 1, gpu);
     add_sandbox(g2, 1, gpu);

@@ -1,6 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Capacity and error rates of members in this process. */
+#include "io/peers_internal.h"
+#include "node/links/internal.h"
 #include "node/monitoring/internal.h"
+#include "registry/locks.h"
 #include "unit/node/fixture.h"
 
 #include <stdio.h>
@@ -161,6 +164,44 @@ static void starts_that_fail_are_counted_for_a_minute(void **state)
     assert_null(finding_of(f->node, "starts_failing"));
 }
 
+/* The checks read only the counts, so these stand in for full tables. */
+static void tables_warn_before_they_are_full(void **state)
+{
+    struct fixture *f = (struct fixture *)*state;
+    struct registry *registry = &f->node->machine.registry;
+    const struct {
+        size_t *count;
+        size_t max;
+        const char *check;
+        const char *detail;
+    } tables[] = {
+        {&registry->locks.count, LOCKS_HELD_MAX, "locks_filling",
+         "locks: 80000 of 100000"},
+        {&registry->names.count, REGISTRY_NAMES_MAX, "names_filling",
+         "names: 800000 of 1000000"},
+    };
+
+    for (size_t i = 0; i < sizeof(tables) / sizeof(tables[0]); i++) {
+        *tables[i].count = tables[i].max / 5 * 4 - 1;
+        assert_null(finding_of(f->node, tables[i].check));
+        ++*tables[i].count;
+        assert_string_equal(finding_of(f->node, tables[i].check),
+                            tables[i].detail);
+        *tables[i].count = 0;
+    }
+}
+
+static void connections_warn_before_they_are_refused(void **state)
+{
+    struct fixture *f = (struct fixture *)*state;
+
+    assert_non_null(fixture_connect(f, 0, "c@127.0.0.1", 0));
+    assert_null(finding_of(f->node, "connections_filling"));
+    f->node->links->peers->connections_max = 1;
+    assert_string_equal(finding_of(f->node, "connections_filling"),
+                        "connections: 1 of 1");
+}
+
 #define TEST(name, set_up) \
     cmocka_unit_test_setup_teardown(name, set_up, fixture_close)
 
@@ -170,6 +211,8 @@ int main(void)
         TEST(any_member_tells_that_a_store_is_full_soon, fixture_three),
         TEST(the_history_is_saved_and_damage_is_survived, fixture_idle),
         TEST(workers_without_spare_capacity_are_a_finding, fixture_alone),
+        TEST(tables_warn_before_they_are_full, fixture_alone),
+        TEST(connections_warn_before_they_are_refused, fixture_alone),
         TEST(calls_that_fail_are_counted_for_a_minute, fixture_alone),
         TEST(starts_that_fail_are_counted_for_a_minute, fixture_alone),
     };
