@@ -101,8 +101,8 @@
         "the member has applied all committed entries, and no takeover is "    \
         "pending; `replicas`: it has applied them, and all states are fully "  \
         "replicated; `tolerance`: also, one more node can stop, which takes "  \
-        "three voters, a working database, no expired certificate of an "      \
-        "Erlang node, and no cordon on a worker that would be needed; "        \
+        "three voters, working connections to the database and between "      \
+        "workers, and no cordon on a worker that would be needed; "            \
         "`starts`: it has applied them, and saved states start under the "     \
         "code of its node "                                                    \
         "([deploying](../start/deploying.md#deploying-new-code))")             \

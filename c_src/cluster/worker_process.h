@@ -25,6 +25,7 @@ enum {
     WORKER_HAS_JOB_OPTIONS = 4,    /* registry/outbox.h */
     WORKER_HAS_JOB_STATES = 8,     /* idem; since cluster version 7 */
     WORKER_HAS_DURABLE_TREES = 16, /* no rule of the log reads this */
+    WORKER_CONNECTS_MANUALLY = 32, /* nor this: it has `dist_auto_connect` */
 };
 
 struct worker_process {

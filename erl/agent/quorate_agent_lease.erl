@@ -128,6 +128,7 @@ effect({attach, Member, Incarnation, Clock}, #state{table = Table} = State) ->
              limited_leases => true,
              surveys => true, chains => true, periodic_timers => true, config => true,
              holds_timers => true, durable_trees => true,
+             connects_manually => application:get_env(kernel, dist_auto_connect) =/= undefined,
              job_options => true, job_states => true, serves => State#state.serves,
              zone => State#state.zone},
     quorate_agent_reports:say(Member, attach, maps:merge(quorate_release:offer(), Body), State);

@@ -4,8 +4,8 @@
 %% placement and the finding `workers_apart'. The members can't see that, because they use other
 %% ports.
 %%
-%% Workers connect only when they need each other, so nothing happens here until a call fails. This
-%% node then probes that worker until it connects, or loses its lease. It also asks the other
+%% Nothing happens here until a call fails; quorate_worker_pings adds to the finding before that.
+%% This node then probes that worker until it connects, or loses its lease. It also asks the other
 %% workers to do so, because placement avoids a worker only if most of them report it.
 -module(quorate_unreachable).
 -behaviour(gen_server).
@@ -46,10 +46,14 @@ note(_, _) ->
 -spec summary() -> #{workers_apart => {pos_integer(), Example :: binary()},
                      unreachable => [node()]}.
 summary() ->
-    case quorate_node_table:unreachable() of
-        [] -> #{};
-        [First | _] = Nodes -> #{workers_apart => {length(Nodes), atom_to_binary(First)},
-                                 unreachable => lists:sublist(Nodes, ?REPORTED_MAX)}
+    Nodes = quorate_node_table:unreachable(),
+    Finding = case lists:umerge(Nodes, quorate_worker_pings:silent()) of
+                  [] -> #{};
+                  [First | _] = All -> #{workers_apart => {length(All), atom_to_binary(First)}}
+              end,
+    case Nodes of
+        [] -> Finding;
+        _ -> Finding#{unreachable => lists:sublist(Nodes, ?REPORTED_MAX)}
     end.
 
 -spec init([]) -> {ok, peers()}.

@@ -53,6 +53,16 @@ void check_postgres_refuses(const struct node *node, struct findings *findings)
     }
 }
 
+void check_postgres_cannot_connect(const struct node *node,
+                                   struct findings *findings)
+{
+    const char *why = postgres_connect_error(node);
+
+    if (why != NULL) {
+        findings_add(findings, node->self->name, "%s", why);
+    }
+}
+
 void check_postgres_failover_blocked(const struct node *node,
                                      struct findings *findings)
 {

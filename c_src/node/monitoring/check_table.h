@@ -97,6 +97,14 @@
           "Remove the cause that the finding names: leave three connections "  \
           "free for each node, reduce the server's load, end long locks, "     \
           "free disk space, or grant the missing privilege.")                  \
+    CHECK(postgres_cannot_connect, MEMBER, WARNING, 0,                         \
+          "The open connections of this member to PostgreSQL work, but it "    \
+          "can't open a new one, as it must when another node stops.",         \
+          "`quorate wait --for tolerance` fails.",                             \
+          "Leave three connections free for each node. After a change of "     \
+          "the password, update the URL file, which needs no restart. A "      \
+          "rollout that brings the new URL must wait with `--for "             \
+          "replicas` instead.")                                                \
     CHECK(postgres_failover_blocked, MEMBER, WARNING, 3000,                    \
           "This member has `postgres_failover`, but no node would take over "  \
           "from its cluster.",                                                 \

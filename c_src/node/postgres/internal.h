@@ -58,6 +58,13 @@ struct watch {
     char refusal[PG_WHY_SIZE_MAX];
 };
 
+struct connecting {
+    bool is_trying;
+    uint64_t due_ms;
+    uint32_t refusals; /* in a row */
+    char why[PG_WHY_SIZE_MAX];
+};
+
 struct hold {
     bool has_told_name; /* of another cluster, which may be its former one */
     bool has_own_row;   /* a row has this cluster's id */
@@ -201,6 +208,7 @@ struct postgres {
     enum failover_state failover;
     struct hold hold;
     struct watch watch;
+    struct connecting connecting;
     struct rule rule;
     struct stored stored;
     struct successor succession;
@@ -464,6 +472,9 @@ void others_tell(struct node *node); /* the result of a probe */
 void others_tick(struct node *node);
 
 /* --- trouble.c ------------------------------------------------------------ */
+
+void connecting_tick(struct node *node, bool is_spare);
+void connecting_done(struct node *node, const struct pg_job *job);
 
 void trouble_tick(struct node *node);
 int trouble_receive(struct node *node, struct link *link, struct bytes message,

@@ -86,6 +86,11 @@ static void log_warning(struct node *node)
 
 static void take_job(struct node *node, struct pg_job *job)
 {
+    if (job->type == PG_TRY_CONNECTION) {
+        connecting_done(node, job);
+        pg_job_free(job);
+        return;
+    }
     switchover_note(node, job);
     if (job->type == PG_CHECK_ROWS) {
         pg_job_free(job);
@@ -198,6 +203,7 @@ static void tick(struct node *node)
     if (!is_spare) {
         trouble_tick(node);
     }
+    connecting_tick(node, is_spare);
     evicted_tasks_tick(node);
     others_tick(node);
     choice_tick(node);

@@ -34,6 +34,7 @@
  *   watch.c        probes the database, and decides the status
  *   others.c       which other members reach the database
  *   trouble.c      when any member last had trouble with it
+ *   connecting.c   tries whether a new connection can be opened
  *   census.c       counts what `store accept` would lose
  *   calls.c        status, migrate and accept */
 #ifndef QUORATE_NODE_POSTGRES_POSTGRES_H
@@ -92,6 +93,10 @@ bool postgres_is_available(const struct node *node);
 
 /* Returns why the database has refused or delayed work lately, or NULL. */
 const char *postgres_refusal(const struct node *node);
+
+/* Returns why new connections keep failing while the open ones work, or NULL.
+ */
+const char *postgres_connect_error(const struct node *node);
 
 /* Returns the number of states in the database. */
 uint64_t postgres_count(const struct node *node);

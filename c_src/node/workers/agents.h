@@ -82,6 +82,8 @@ struct agent {
     bool has_job_options;
     bool has_job_states;
     bool has_durable_trees;
+    bool connects_manually;
+    uint64_t pings_due_ms; /* see pings.c */
     struct agent_config config;
     struct bytes releases;  /* its offer (registry/releases.h); owned */
     uint64_t releases_told; /* the revision that it was sent */

@@ -267,6 +267,7 @@ static uint8_t features_of(const struct node *node, const struct agent *agent)
                      (agent->repeats_timers ? WORKER_REPEATS_TIMERS : 0) |
                      (agent->has_job_options ? WORKER_HAS_JOB_OPTIONS : 0) |
                      (agent->has_durable_trees ? WORKER_HAS_DURABLE_TREES : 0) |
+                     (agent->connects_manually ? WORKER_CONNECTS_MANUALLY : 0) |
                      (has_job_states ? WORKER_HAS_JOB_STATES : 0));
 }
 
@@ -409,6 +410,7 @@ static void attach(struct node *node, struct link *link,
     agent->has_job_options = message->has_job_options;
     agent->has_job_states = message->has_job_states;
     agent->has_durable_trees = message->has_durable_trees;
+    agent->connects_manually = message->connects_manually;
     agent->releases_told = 0;
     agent->zone_due_ms = 0;
     agent->serves = message->serves;

@@ -78,6 +78,7 @@ int attach_message_read(struct bytes body, struct attach_message *ret_message)
         {"periodic_timers", AS_BOOL(&message.repeats_timers)},
         {"job_options", AS_BOOL(&message.has_job_options)},
         {"job_states", AS_BOOL(&message.has_job_states)},
+        {"connects_manually", AS_BOOL(&message.connects_manually)},
         {"durable_trees", AS_BOOL(&message.has_durable_trees)},
         {"holds_timers", AS_BOOL(&message.holds_timers)},
         {"limited_leases", AS_BOOL(&message.ends_leases)},

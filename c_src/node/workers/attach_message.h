@@ -28,6 +28,7 @@ struct attach_message {
     bool ends_leases; /* by its own clock, if a lease is `limited` */
     bool has_job_states;
     bool has_durable_trees;
+    bool connects_manually;
     bool holds_timers;
     enum worker_serves serves;
     struct bytes running;     /* raw list */

@@ -322,6 +322,10 @@ void early_seals_turn(struct node *node);
 /* fenced.c */
 void fenced_tick(struct node *node);
 
+/* pings.c: adds the key `ping` to the message `renewed`, if that is due. */
+void pings_put(const struct node *node, struct agent *agent,
+               struct term_map *renewed);
+
 /* problems.c */
 /* Replaces the agent's problems by those in the body of a keep-alive. */
 void problems_read(struct agent *agent, struct bytes body);

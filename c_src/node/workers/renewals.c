@@ -126,6 +126,7 @@ void agent_tell_renewed(struct node *node, struct agent *agent, uint64_t clock,
         name_updates_put(node, agent, &map, index);
     }
     agents_put_outboxes(node, &map);
+    pings_put(node, agent, &map);
     pair_u64(&map, "lease", agent->lease);
     pair_u64(&map, "clock", clock);
     agent_send(node, agent, "renewed");

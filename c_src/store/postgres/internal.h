@@ -39,6 +39,7 @@ struct pg_lane {
     struct list gathered; /* of the loop's thread, until the release */
     struct list queue;
     bool must_disconnect;
+    atomic_bool is_connected; /* after its last batch */
     uint32_t losses;    /* batches in a row without a connection or an answer */
     uint64_t slow_ms;   /* spent on slow batches in a row */
     uint64_t locked_ms; /* on batches in a row that have timed out on a lock */

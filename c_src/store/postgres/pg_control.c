@@ -302,6 +302,19 @@ static int read_losses(struct pg_link *link, struct pg_job *job)
     return buf_error(&job->answer);
 }
 
+/* The URL may lead to a standby or another database by now. */
+static int check_server(struct pg_link *link, const struct pg_job *job)
+{
+    struct pg_parameters parameters;
+    int rv;
+
+    pg_parameters_init(&parameters);
+    pg_add_number(&parameters, pg_known_version(&job->binding));
+    rv = pg_run(link, "SELECT 1 FROM quorate.server($1)", &parameters, 0, NULL);
+    pg_parameters_close(&parameters);
+    return rv;
+}
+
 int pg_control_run(struct pg_link *link, struct pg_job *job)
 {
     if (job->type == PG_PROBE) {
@@ -315,6 +328,8 @@ int pg_control_run(struct pg_link *link, struct pg_job *job)
         job->rv = set_aside(link, job);
     } else if (job->type == PG_CHECK_ROWS) {
         job->rv = pg_check_rows(link, job);
+    } else if (job->type == PG_TRY_CONNECTION) {
+        job->rv = check_server(link, job);
     } else if (job->type == PG_LOSSES) {
         job->rv = read_losses(link, job);
     } else {

@@ -94,6 +94,9 @@ enum pg_job_type {
     /* ERR_STATE_LOST unless the rows in `entry` (witness_take_row()) have at
      * least that progress */
     PG_CHECK_ROWS,
+    /* Opens a connection, checks the server, and closes it. Its failure is no
+     * trouble of the store. */
+    PG_TRY_CONNECTION,
     /* `answer` gets the losses of the adoption: set_aside:64 elsewhere:64
      * has_server_changed:8, and ids of the rows that were set aside, as blocks
      */

@@ -25,6 +25,11 @@ enum {
 
 static struct pg_lane *lane_of(struct pg_store *store, const struct pg_job *job)
 {
+    if (job->type == PG_TRY_CONNECTION) {
+        return &store->lanes[store->lanes[PG_LANE_BIG].is_connected
+                                 ? PG_LANE_WRITES
+                                 : PG_LANE_BIG];
+    }
     if (job->size > PG_SMALL_SIZE_MAX) {
         return &store->lanes[PG_LANE_BIG];
     }
@@ -229,6 +234,27 @@ static void serve(struct pg_lane *lane)
     }
 }
 
+/* Leaves the lane's counts of trouble alone, and fails no other job. A job that
+ * has arrived meanwhile gets the new connection. */
+static void try_connection(struct pg_lane *lane)
+{
+    struct pg_store *store = lane->store;
+    struct pg_job *job = lane->slots[0].job;
+    bool is_needed = lane->link.conn != NULL;
+
+    job->rv = is_needed ? 0 : pg_control_run(&lane->link, job);
+    lane->link.waited_ms = 0;
+    (void)pthread_mutex_lock(&store->lock);
+    memcpy(store->why[job->type], lane->link.why, PG_WHY_SIZE_MAX);
+    list_append(&store->done, &job->link);
+    is_needed |= !list_is_empty(&lane->queue);
+    (void)pthread_mutex_unlock(&store->lock);
+    if (!is_needed) {
+        pg_disconnect(&lane->link);
+    }
+    store->config.ready(store->config.ready_arg);
+}
+
 static void *run_lane(void *arg)
 {
     struct pg_lane *lane = arg;
@@ -242,11 +268,14 @@ static void *run_lane(void *arg)
             gather(lane);
         }
         (void)pthread_mutex_unlock(&lane->store->lock);
-        if (has_jobs) {
-            serve(lane);
-        } else {
+        if (!has_jobs) {
             pg_disconnect(&lane->link);
+        } else if (lane->slots[0].job->type == PG_TRY_CONNECTION) {
+            try_connection(lane);
+        } else {
+            serve(lane);
         }
+        lane->is_connected = lane->link.conn != NULL;
     }
     pg_disconnect(&lane->link);
     return NULL;
@@ -364,6 +393,12 @@ void pg_store_release(struct pg_store *store)
             (void)pthread_cond_signal(&lane->wake);
         }
     }
+}
+
+bool pg_store_is_connected(const struct pg_store *store)
+{
+    return store->lanes[PG_LANE_WRITES].is_connected &&
+           store->lanes[PG_LANE_BIG].is_connected;
 }
 
 void pg_store_take(struct pg_store *store, struct list *done)

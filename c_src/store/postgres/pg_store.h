@@ -33,6 +33,10 @@ void pg_store_close(struct pg_store *store);
 void pg_store_submit(struct pg_store *store, struct pg_job *job);
 void pg_store_release(struct pg_store *store);
 
+/* Returns whether both connections for writes are open. PG_TRY_CONNECTION would
+ * then prove nothing, since it never replaces a connection or adds a fourth. */
+bool pg_store_is_connected(const struct pg_store *store);
+
 /* Appends the jobs that are done to a list. */
 void pg_store_take(struct pg_store *store, struct list *done);
 
