@@ -19,7 +19,7 @@
 -define(CLUSTER_ONLY, [quorate_credentials, quorate_server_greeter, quorate_stuck_work,
                        quorate_neighbours, quorate_load, quorate_heaviest, quorate_round_trips,
                        quorate_server_mark_repair, quorate_late_work, quorate_after_start_watch,
-                       quorate_worker_pings]).
+                       quorate_log_watch, quorate_worker_pings]).
 
 %% @doc Starts the parts that the settings ask for. When it returns, they run and have a
 %% lease. An error is one line that says what to do.
@@ -180,6 +180,7 @@ init(#{own := Own, others := Others, capacity := Capacity, journal := Journal,
               #{id => quorate_stuck_work, start => {quorate_stuck_work, start_link, []}},
               #{id => quorate_server_mark_repair,
                 start => {quorate_server_mark_repair, start_link, []}},
+              #{id => quorate_log_watch, start => {quorate_log_watch, start_link, []}},
               #{id => quorate_worker_pings, start => {quorate_worker_pings, start_link, []}},
               #{id => quorate_unreachable, start => {quorate_unreachable, start_link, []}},
               #{id => quorate_server_reporter,

@@ -213,7 +213,7 @@ health() ->
                 [quorate_checkpoint_health:summary(), quorate_server_findings:summary(),
                  quorate_unreachable:summary(), quorate_config_table:report(),
                  quorate_throttle:summary(), quorate_pacer:summary(), quorate_log_queue:summary(),
-                 quorate_credentials:summary()]).
+                 quorate_credentials:summary(), quorate_overrun:summary()]).
 
 take_load(#state{admission = Admission} = State) ->
     case quorate_node_table:take_load() of

@@ -8,7 +8,7 @@
 %% the fence. So two watchers, bound to different schedulers, have timers of their own.
 -module(quorate_overrun).
 
--export([start_link/0, watch/3]).
+-export([start_link/0, watch/3, summary/0]).
 -export([loop/2]).
 
 -export_type([watchers/0]).
@@ -27,13 +27,22 @@ start_link() ->
     Watchers = [spawn_opt(?MODULE, loop, [Scheduler, {infinity, none}],
                           [link, {priority, max}, {scheduler, Scheduler}])
                 || Scheduler <- lists:seq(1, min(2, erlang:system_info(schedulers_online)))],
+    ok = persistent_term:put(?MODULE, length(Watchers)),
     {Watchers, atomics:new(1, [])}.
 
 %% @doc Sets the monotonic time at which the budget begins. `infinity': nothing has to be killed.
 -spec watch(watchers(), integer() | infinity, quorate_stop_budget:limit()) -> ok.
 watch({Watchers, HasWarned}, Begin, Limit) ->
     lists:foreach(fun(Watcher) -> Watcher ! {watch, Begin, Limit} end, Watchers),
-    check_schedulers(length(Watchers), HasWarned).
+    check_schedulers(HasWarned).
+
+%% @doc Returns the key for a keep-alive.
+-spec summary() -> #{scheduler_offline => {1, <<>>}}.
+summary() ->
+    case is_offline() of
+        true -> #{scheduler_offline => {1, <<>>}};
+        false -> #{}
+    end.
 
 %% @private
 -spec loop(pos_integer(), {integer() | infinity, quorate_stop_budget:limit()}) -> no_return().
@@ -52,9 +61,10 @@ loop(Scheduler, _) ->
 %% Internals
 
 %% A process on an offline scheduler never runs, not even to exit. Whoever inspects it waits too.
-check_schedulers(Needed, HasWarned) ->
-    IsOffline = erlang:system_info(schedulers_online) < Needed,
-    case IsOffline andalso atomics:exchange(HasWarned, 1, 1) =:= 0 of
+is_offline() -> erlang:system_info(schedulers_online) < persistent_term:get(?MODULE, 1).
+
+check_schedulers(HasWarned) ->
+    case is_offline() andalso atomics:exchange(HasWarned, 1, 1) =:= 0 of
         true ->
             quorate_log_queue:log(error,
                 "quorate: schedulers_online was lowered to 1 while Quorate runs, which has a "

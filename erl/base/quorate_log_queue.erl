@@ -97,7 +97,9 @@ add(Queue, Line, Counts) ->
             gen_server:cast(Queue, Line)
     end.
 
-is_blocked(Counts) -> quorate_deadline:now_ms() - atomics:get(Counts, ?SINCE) >= ?BLOCKED_MS.
+is_blocked(Counts) ->
+    quorate_deadline:now_ms() - atomics:get(Counts, ?SINCE) >= ?BLOCKED_MS
+        orelse quorate_log_watch:is_stuck().
 
 log_dropped(0) ->
     ok;

@@ -57,11 +57,39 @@ void check_log_blocked(const struct node *node, struct findings *findings)
     }
 }
 
+void check_scheduler_offline(const struct node *node, struct findings *findings)
+{
+    struct reported_problem problem;
+    size_t position = 0;
+
+    while (problems_next(node, "scheduler_offline", &position, &problem)) {
+        findings_add(findings, problem.worker, "%s", "");
+    }
+}
+
 void check_version_held(const struct node *node, struct findings *findings)
 {
     if (versions_are_held(node)) {
         findings_add(findings, node->self->name, "version %u",
                      (unsigned)node->machine.version);
+    }
+}
+
+void check_version_waiting(const struct node *node, struct findings *findings)
+{
+    const struct member *member;
+
+    if (node->machine.version >= COMMAND_VERSION_MAX) {
+        return;
+    }
+    for (uint32_t i = 0; (member = members_at(&node->members, i)) != NULL;
+         i++) {
+        if (node->is_ready && versions_known(node, member) == 0 &&
+            membership_roles(consensus_membership(node), member->id) != 0) {
+            findings_add(findings, member->name, "version %u of %u",
+                         (unsigned)node->machine.version,
+                         (unsigned)COMMAND_VERSION_MAX);
+        }
     }
 }
 

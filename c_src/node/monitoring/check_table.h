@@ -403,6 +403,12 @@
           "member, unless `on_hung_worker` forbids it. Its sandboxes "         \
           "start elsewhere.",                                                  \
           "Kill the worker, and look for native code that blocks schedulers.") \
+    CHECK(scheduler_offline, MEMBER, WARNING, 0,                               \
+          "`schedulers_online` of this worker was lowered to 1 while "         \
+          "Quorate runs.",                                                     \
+          "Quorate has a process on the second scheduler, so sandboxes "       \
+          "may hang when they stop.",                                          \
+          "Raise it to 2, or restart the node with `+S 1`.")                   \
     CHECK(worker_name_in_use, CLUSTER, WARNING, 0,                             \
           "Two running nodes have this name.",                                 \
           "Only one of them gets a lease.",                                    \
@@ -1019,6 +1025,13 @@
           "Both work together. The cluster keeps the version that "            \
           "all members support.",                                              \
           "Finish the upgrade.")                                               \
+    CHECK(version_waiting, CLUSTER, NOTE, 2000,                                \
+          "The cluster version can't rise until this member runs. A new "      \
+          "cluster has version 1 until all its members have met.",             \
+          "Features of later versions, such as locks, return "                 \
+          "`unsupported`.",                                                    \
+          "Start the member. If it is gone for good, remove it with "          \
+          "`quorate member remove`.")                                          \
     CHECK(version_held, MEMBER, WARNING, 0,                                    \
           "The cluster is held at this version.",                              \
           "Features of the next version are not used.",                        \
