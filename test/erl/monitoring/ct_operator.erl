@@ -15,6 +15,7 @@
 
 -define(WAIT_MS, 60000).
 -define(CALL_MS, 2000).
+-define(PROBES_MS, 20000).
 -define(SLOTS, 1000).
 -define(LIMITS, #{mill => #{concurrency => 1}}).
 
@@ -44,7 +45,8 @@ keys() -> [{name, hall}, {pid, lobby}, {id, gpu}, {id, till}, {server, cart}, {s
 -spec clocks(run()) -> [{timer | job, atom()}].
 clocks(#{faults := Faults}) ->
     [{timer, clock}, {job, clock}, {timer, mill}
-     | [{job, mill} || not lists:member(pause_limit, Faults)]].
+     | [{job, mill} || not lists:member(pause_limit, Faults)]]
+        ++ [{job, forever} || lists:member({clock, forever}, Faults)].
 
 %% The exceptions of the second rule. Cordons are none.
 -spec may_be_stranded(atom(), Victim :: ct_site:site_node(), run()) -> boolean().
@@ -67,9 +69,12 @@ draw(#{site := #{context := Context}, faults := Faults}) ->
                 {2, {unlabel, One}}, {1, {slots, One, pick([0, 2])}}, {1, pause_limit},
                 {2, {deploy, One, pick([start, roll_back])}}, {2, {restart, One}},
                 {2, {block_log, One}}, {5, {overload, One, pick([name, name, pid, id, server])}},
-                {2, suspend_clock}, {3 * length(Faults), undo_all}]
+                {2, suspend_clock}, {5, {clock, refused}}, {2, {clock, forever}},
+                {2, {raising_casts, One}}, {2, slow_receiver}, {2, {cut, [One, Other]}},
+                {3 * length(Faults), undo_all}]
         ++ [{3, {expire, One}} || is_map_key(pki, Context)]
-        ++ [{2, {database, How}} || is_map_key(postgres, Context), How <- [slow, hung]],
+        ++ [{2, {database, How}} || is_map_key(postgres, Context), How <- [slow, hung]]
+        ++ [{4, {database, How}} || is_map_key(postgres, Context), How <- [password, full]],
     pick([Action || {Weight, Action} <- Weighted, _ <- lists:seq(1, Weight)]).
 
 -spec pick([Item, ...]) -> Item.
@@ -120,10 +125,32 @@ cause({overload, Name, How}, Run) ->
     on(node(Name, Run), fun() -> ct_shop:start_client(impatient, Calls) end);
 cause(suspend_clock, Run) ->
     ask(Run, fun() -> catch sys:suspend(clock()) end);
+%% All of its jobs give up, or its first job hangs.
+cause({clock, Job}, Run) ->
+    Timer = {timer, tick, {every, 250}, {Job, #{max_attempts => 1}}},
+    ask(Run, fun() -> ct_shop:call(server, Job, {act, [Timer]}, ?CALL_MS) end);
+cause({raising_casts, Name}, Run) ->
+    on(node(Name, Run), fun() -> ct_shop:start_client(caster, [{cast, cart, raise, ?CALL_MS}]) end);
+cause(slow_receiver, Run) ->
+    Messages = lists:duplicate(900, {send, ct_shop:server(slow), dawdle}),
+    ask(Run, fun() ->
+        _ = ct_shop:call(server, slow, {put, 0}, ?CALL_MS),
+        ct_shop:call(server, sender, {act, Messages}, ?CALL_MS)
+    end);
+cause({cut, [One, Other]}, Run) ->
+    ok = ct_site:cut(node(One, Run), node(Other, Run)),
+    let_probes_run(workers_apart, Run);
 cause({expire, Name}, #{site := Site} = Run) ->
     ct_site:expire_certificate(Site, node(Name, Run));
 cause({database, hung}, #{site := Site}) ->
     ct_site:signal_database(Site, "STOP");
+%% A member closes a connection that it hasn't used for 30 s. Here the server does so, sooner.
+cause({database, How}, #{site := Site} = Run) when How =:= password; How =:= full ->
+    ok = ct_site:signal_database(Site, "CONT"),
+    _ = ct_site:refuse_connections(Site, How),
+    let_probes_run(postgres_cannot_connect, Run),
+    ct_site:sql(Site, "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename ="
+                      " 'quorate' AND state = 'idle' AND state_change < now() - interval '3 s'");
 cause({database, slow}, #{site := Site}) ->
     ok = ct_site:signal_database(Site, "CONT"),
     ct_site:sql(Site, "CREATE OR REPLACE FUNCTION quorate.dawdle() RETURNS trigger LANGUAGE plpgsql"
@@ -150,18 +177,21 @@ restart(#{name := Name} = Node, Signal, Meanwhile, #{site := Site, nodes := Node
 -spec undo_all(run()) -> run().
 undo_all(Before) ->
     #{faults := Faults, nodes := Nodes} = Mended = mend_links(Before),
-    lists:foreach(fun(Fault) -> undo(Fault, Mended) end, Faults -- [hold_work]),
+    {Late, Early} = lists:partition(fun needs_worker/1, Faults),
+    lists:foreach(fun(Fault) -> undo(Fault, Mended) end, Early),
     Plain = #{vsn => "1", slots => ?SLOTS},
     Changed = [Name || #{name := Name} = Node <- Nodes, maps:with([vsn, slots], Node) =/= Plain],
     Run = lists:foldl(fun(Name, Acc) -> act({restart, Name}, change(Name, Plain, Acc)) end,
                       Mended, Changed),
-    %% That needs a worker for the server.
-    _ = lists:member(hold_work, Faults) andalso undo(hold_work, Run),
+    lists:foreach(fun(Fault) -> undo(Fault, Run) end, Late),
     Run#{faults := []}.
+
+needs_worker({clock, _}) -> true;
+needs_worker(Fault) -> Fault =:= hold_work orelse Fault =:= slow_receiver.
 
 %% Without these repairs a node couldn't return.
 mend_links(#{faults := Faults} = Run) ->
-    {Links, Others} = lists:partition(fun({Kind, _}) -> Kind =:= expire orelse Kind =:= database;
+    {Links, Others} = lists:partition(fun({Kind, _}) -> lists:member(Kind, [expire, database, cut]);
                                          (_) -> false
                                       end, Faults),
     lists:foreach(fun(Fault) -> undo(Fault, Run) end, Links),
@@ -186,10 +216,20 @@ undo({overload, Name, _}, Run) ->
     on(node(Name, Run), fun() -> ct_shop:stop_client(impatient) end);
 undo(suspend_clock, Run) ->
     ask(Run, fun() -> catch sys:resume(clock()) end);
+undo({clock, Job}, Run) ->
+    Actions = [{cancel, tick}, {cancel_task, work}],
+    until_ok(Run, fun() -> element(1, ct_shop:call(server, Job, {act, Actions}, ?CALL_MS)) end);
+undo({raising_casts, Name}, Run) ->
+    on(node(Name, Run), fun() -> ct_shop:stop_client(caster) end);
+undo(slow_receiver, Run) ->
+    until_ok(Run, fun() -> element(1, ct_shop:call(server, slow, {put, fast}, ?CALL_MS)) end);
+undo({cut, [One, Other]}, Run) ->
+    ct_site:mend(node(One, Run), node(Other, Run));
 undo({expire, Name}, #{site := Site} = Run) ->
     ct_site:renew_certificate(Site, node(Name, Run));
 undo({database, _}, #{site := Site}) ->
     ok = ct_site:signal_database(Site, "CONT"),
+    _ = ct_site:allow_connections(Site),
     ct_site:sql(Site, "DROP FUNCTION IF EXISTS quorate.dawdle CASCADE");
 undo(deployment, Run) ->
     await(not_open, fun() ->
@@ -201,7 +241,8 @@ undo(slots, _) ->
 %% Internals
 
 options(#{vsn := Vsn, slots := Slots}) ->
-    #{settings => [{capacity, #{sandboxes => Slots}}, {limits, ?LIMITS}],
+    %% A stop waits for a job that hangs.
+    #{settings => [{capacity, #{sandboxes => Slots}}, {limits, ?LIMITS}, {stop_timeout, 12000}],
       prepare => fun() ->
           ok = persistent_term:put(ct_shop, #{history => true}),
           ct_shop:install(Vsn, 1)
@@ -211,6 +252,16 @@ start_client(Node) ->
     Calls = [{How, Key, Request, ?CALL_MS}
              || {{How, Key}, Request} <- lists:zip(keys(), [get, get, get, get, add, get])],
     on(Node, fun() -> ct_shop:start_client(client, Calls) end).
+
+%% The gates promise nothing about a connection that has failed only seconds ago. If the finding
+%% never comes, the second rule shows whether that matters.
+let_probes_run(Check, #{site := Site, nodes := Nodes}) ->
+    Until = erlang:monotonic_time(millisecond) + ?PROBES_MS,
+    await(probed, fun() ->
+        ok = timer:sleep(500),
+        erlang:monotonic_time(millisecond) > Until
+            orelse lists:all(fun(Node) -> ct_site:details(Site, Node, Check) =/= [] end, Nodes)
+    end).
 
 clock() ->
     {ok, #{pid := Pid}} = quorate:sandbox(quorate_server:id(ct_shop:server(clock))),

@@ -7,8 +7,9 @@
 -include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
 
--import(quorate_ct, [await/2, on/2]).
--import(ct_site, [cli/3, details/3, gate/4, notes/2, warnings/2]).
+-import(quorate_ct, [on/2]).
+-import(ct_shop, [site_options/1]).
+-import(ct_site, [cli/3, details/3, gate/4, notes/2, refuses/4, warnings/2]).
 
 -define(THREE, ["a", "b", "c"]).
 
@@ -191,7 +192,7 @@ an_empty_node_beside_a_lost_majority(Config) ->
     [ok = ct_database:lose([{context, map_get(context, Site)}], Node) || Node <- [B, C]],
     %% One at a time, or they would form a cluster with each other.
     [begin
-         Empty = ct_site:start_node(Site, #{name => Name, options => options(Settings)}, [A]),
+         Empty = ct_site:start_node(Site, #{name => Name, options => site_options(Settings)}, [A]),
          ?awaitMatch([_], details(Site, Empty, Check)),
          ok = ct_database:lose([{context, map_get(context, Site)}], Empty)
      end || {Name, Settings, Check} <- [{"d", [], beside_lost_majority},
@@ -225,7 +226,7 @@ a_pending_takeover_fails_only_ready(Config) ->
     Settings = [{postgres_failover, true}],
     {Site, [Old]} = start(Config, ["a"], Settings),
     {ok, 1} = on(Old, fun() -> ct_shop:call(server, cart, add, 60000) end),
-    New = ct_site:start_node(Site, #{name => "b", options => options(Settings)}, []),
+    New = ct_site:start_node(Site, #{name => "b", options => site_options(Settings)}, []),
     [?assertMatch({0, _}, gate(Site, New, For, 60)) || For <- ["quorum", "replicas"]],
     ok = refuses(Site, New, "ready", "it has yet to take over"),
     ok = ct_site:stop_node(Site, Old, "TERM"),
@@ -234,8 +235,9 @@ a_pending_takeover_fails_only_ready(Config) ->
 
 %% No false alarms
 
-%% Three nodes take all the calls that they can, and are then replaced as the manual says. The
-%% declared release stays, since another one would need `quorate deploy'.
+%% Three nodes take all the calls and jobs that they can, and one job in a hundred gives up. They
+%% are then replaced as the manual says. The declared release stays, since another one would need
+%% `quorate deploy'.
 full_load_and_a_rolling_deployment(Config) ->
     {Site, [First | _] = Old} = start(Config, ?THREE, []),
     ok = on(First, fun() ->
@@ -243,40 +245,36 @@ full_load_and_a_rolling_deployment(Config) ->
         ct_shop:start_clock(clock, #{})
     end),
     Calls = [{name, hall}, {pid, lobby}, {id, till}, {server, cart}],
-    Load = fun(Node) -> on(Node, fun() -> ct_shop:start_crowd(Calls, 20) end) end,
+    Load = fun(#{name := Name} = Node) ->
+        on(Node, fun() ->
+            ok = ct_shop:start_mailer(list_to_atom(Name)),
+            ct_shop:start_crowd(Calls, 20)
+        end)
+    end,
     Quiet = fun(Node) -> ?assertEqual([], warnings(Site, Node) -- [leader_changes]) end,
     Watch = fun(Node, Times) -> [{Quiet(Node), timer:sleep(1000)} || _ <- lists:seq(1, Times)] end,
     lists:foreach(Load, Old),
     _ = Watch(First, 12),
-    Replace = fun(#{name := Name} = Node, Nodes) ->
-        Others = lists:delete(Node, Nodes),
+    Replace = fun(#{name := Name} = Node, Before) ->
+        Others = lists:delete(Node, Before),
         ok = ct_site:stop_node(Site, Node, "TERM"),
-        New = ct_site:start_node(Site, #{name => Name, options => options([])}, Others),
+        New = ct_site:start_node(Site, #{name => Name, options => site_options([])}, Others),
         true = ct_nodes:await_one([New | Others]),
         [?assertMatch({0, _}, gate(Site, New, For, 90)) || For <- ["tolerance", "starts"]],
         ok = Load(New),
         _ = Watch(New, 4),
         [New | Others]
     end,
-    [Last | _] = lists:foldl(Replace, Old, Old),
+    [Last | _] = Nodes = lists:foldl(Replace, Old, Old),
     _ = Watch(Last, 8),
-    ?assertMatch(#{answered := Count} when Count > 1000, on(Last, fun ct_shop:take_events/0)).
+    ?assertMatch(#{answered := Count} when Count > 1000, on(Last, fun ct_shop:take_events/0)),
+    ?assert(length(lists:append([quorate_ct:call(Node, quorate_server_gave_up, list, [])
+                                 || Node <- Nodes])) >= 3).
 
 %% Helpers
 
 start(Config, Names, Settings) ->
     Site = ?config(site, Config),
-    {Site, ct_site:start(Site, Names, options(Settings))}.
-
-options(Settings) -> #{settings => Settings, prepare => fun() -> ct_shop:install("1", 1) end}.
+    {Site, ct_site:start(Site, Names, site_options(Settings))}.
 
 name(#{node := Node}) -> atom_to_list(Node).
-
-%% On a busy machine the command may first give up for another reason.
-refuses(Site, Node, Condition, Pattern) ->
-    true = await({refused, Pattern}, fun() ->
-        {Code, Text} = gate(Site, Node, Condition, 2),
-        ct:log("~b: ~ts", [Code, Text]),
-        Code =:= 75 andalso re:run(Text, Pattern) =/= nomatch
-    end),
-    ok.

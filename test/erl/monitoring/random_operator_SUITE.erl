@@ -2,7 +2,7 @@
 %% An operator draws commands, mistakes and faults (ct_operator), and leaves many unrepaired, while
 %% clients and timers run. After each step two rules must hold:
 %%
-%% 1. If calls keep failing, or due work doesn't run, health warns.
+%% 1. If calls keep failing, due work doesn't run, or work keeps giving up, health warns.
 %% 2. If both gates pass, any node can stop, and within 30 s each key that answered answers again.
 %%
 %% SEED chooses the steps and the kind of site. RUNS takes that many seeds from SEED on, AT_ONCE at
@@ -20,10 +20,11 @@
 %% Reports take a few seconds however short the window is.
 -define(SLACK_SAMPLES, 10).
 %% These last for a documented time after their cause.
--define(LASTING, [leader_changes, deployment_failed, final_checkpoints_missing]).
+-define(LASTING, [leader_changes, deployment_failed, final_checkpoints_missing, work_given_up]).
 %% These say nothing about failing calls or late work, so they must not hide a missing warning.
 -define(UNRELATED, [cordon_blocks_failover, no_spare_capacity, work_held, drain_stuck,
-                    node_certificate_ends, node_certificate_expired | ?LASTING]).
+                    node_certificate_ends, node_certificate_expired, postgres_cannot_connect
+                    | ?LASTING]).
 
 suite() -> [{timetrap, {minutes, 5 * number("RUNS", 1)}}].
 
@@ -70,29 +71,34 @@ step(Number, Before) ->
 watch(Run, Lasted, Number) ->
     timer:sleep(?SAMPLE_MS),
     Now = maps:from_list([{Symptom, maps:get(Symptom, Lasted, 0) + 1} || Symptom <- sample(Run)]),
-    case {map_size(Now), map_size(Now) > 0 andalso warnings(Run) -- ?UNRELATED} of
+    Warnings = case map_size(Now) of 0 -> []; _ -> warnings(Run) end,
+    case maps:filter(fun(Symptom, _) -> explanations(Symptom, Warnings) =:= [] end, Now) of
         %% A call that hangs shows only after its timeout.
-        {0, _} when Number >= 3 ->
-            ok;
-        {_, [_ | _] = Warnings} ->
+        Open when map_size(Open) =:= 0, map_size(Now) > 0 orelse Number >= 3 ->
             say("~0p, and health has ~0p", [maps:keys(Now), Warnings]);
-        _ ->
-            Silent = maps:filter(fun(Symptom, Count) -> Count > limit(Symptom) end, Now),
+        Open ->
+            Silent = maps:filter(fun(Symptom, Count) -> Count > limit(Symptom) end, Open),
             ?assertEqual(#{}, Silent, {no_warning, map_get(faults, Run)}),
             watch(Run, Now, Number + 1)
     end.
 
+explanations({gave_up, _}, Warnings) -> [Each || Each <- Warnings, Each =:= work_given_up];
+explanations(_, Warnings) -> Warnings -- ?UNRELATED.
+
 %% The two minutes of the rule are two windows. Work counts once it is late by as much.
-limit({calls, _}) -> 2 * ?WINDOW_MS div ?SAMPLE_MS + ?SLACK_SAMPLES;
-limit({late, _}) -> 4 * ?WINDOW_MS div ?SAMPLE_MS + ?SLACK_SAMPLES.
+limit({late, _}) -> 4 * ?WINDOW_MS div ?SAMPLE_MS + ?SLACK_SAMPLES;
+limit(_) -> 2 * ?WINDOW_MS div ?SAMPLE_MS + ?SLACK_SAMPLES.
 
 %% Returns the symptoms since the last sample. These failures are well above health's thresholds.
 sample(#{nodes := Nodes} = Run) ->
     Events = [{Name, on(Node, fun ct_shop:take_events/0)} || #{name := Name} = Node <- Nodes],
+    Sum = fun(Names) -> lists:sum([maps:get(N, Its, 0) || {_, Its} <- Events, N <- Names]) end,
     [{calls, Name} || {Name, #{failed := Failed} = Its} <- Events, Failed >= 3,
                       12 * Failed >= Failed + maps:get(answered, Its, 0)]
-        ++ [{late, Clock} || Clock <- ct_operator:clocks(Run),
-                             not lists:any(fun({_, Its}) -> is_map_key(Clock, Its) end, Events)].
+        ++ [{late, Clock} || Clock <- ct_operator:clocks(Run), Sum([Clock]) =:= 0]
+        ++ [{late, message} || Sum([slow_message]) > 0]
+        ++ [{gave_up, cast} || Sum([{gave_up, cast}]) > 0]
+        ++ [{gave_up, job} || 2 * Sum([{gave_up, job}]) > Sum([{job, clock}, {job, mill}])].
 
 %% The second rule
 
@@ -135,9 +141,12 @@ victim(#{nodes := Nodes, faults := Faults}) ->
 once("KILL") -> case put(has_killed, true) of undefined -> "KILL"; true -> "TERM" end;
 once(Signal) -> Signal.
 
+%% A write may need a connection that a read doesn't need.
 answering(Node, Keys) ->
     Answers = on(Node, fun() ->
-        ct_fleet:each(fun({How, Key}) -> ct_shop:call(How, Key, get, 2000) end, Keys)
+        ct_fleet:each(fun({server, Key}) -> ct_shop:call(server, Key, add, 2000);
+                         ({How, Key}) -> ct_shop:call(How, Key, get, 2000)
+                      end, Keys)
     end),
     [Key || {Key, {ok, _}} <- lists:zip(Keys, Answers)].
 

@@ -3,10 +3,10 @@
 %% states on their disks or in PostgreSQL, the command line, health, and a few faults.
 -module(ct_site).
 
--export([open/2, close/2, start/3, start_node/3, stop_node/3, cli/3, gate/4, health/2]).
--export([warnings/2, notes/2, details/3, member/2, kill_member/2]).
+-export([open/2, close/2, start/3, start_node/3, stop_node/3, cli/3, gate/4, refuses/4, health/2]).
+-export([warnings/2, notes/2, details/3, note_details/3, member/2, kill_member/2]).
 -export([block_log/1, unblock_log/1, log/2, expire_certificate/2, renew_certificate/2]).
--export([sql/2, signal_database/2]).
+-export([sql/2, signal_database/2, refuse_connections/2, allow_connections/1, cut/2, mend/2]).
 
 -export_type([site/0, site_node/0]).
 
@@ -98,6 +98,17 @@ gate(Site, #{node := Worker} = Node, Condition, Seconds) ->
     More = [Word || Condition =:= "starts", Word <- ["--worker", atom_to_list(Worker)]],
     cli(Site, Node, ["wait", "--for", Condition, "--timeout", integer_to_list(Seconds) | More]).
 
+%% Waits until a gate fails with this reason.
+%% On a busy machine the command may first give up for another reason.
+-spec refuses(site(), site_node(), string(), Pattern :: iodata()) -> ok.
+refuses(Site, Node, Condition, Pattern) ->
+    true = await({refused, Pattern}, fun() ->
+        {Code, Text} = gate(Site, Node, Condition, 2),
+        ct:log("~b: ~ts", [Code, Text]),
+        Code =:= 75 andalso re:run(Text, Pattern) =/= nomatch
+    end),
+    ok.
+
 %% The node's own links may be what has failed, so this asks by the command line.
 -spec health(site(), site_node()) -> map().
 health(Site, Node) ->
@@ -117,10 +128,10 @@ notes(Site, Node) -> names(<<"notes">>, health(Site, Node)).
 
 %% Returns the nodes and details of the warnings of one check.
 -spec details(site(), site_node(), atom()) -> [{Node :: term(), Detail :: binary()}].
-details(Site, Node, Check) ->
-    [{maps:get(<<"about">>, Each), maps:get(<<"detail">>, Each)}
-     || #{<<"name">> := Name} = Each <- maps:get(<<"findings">>, health(Site, Node)),
-        Name =:= atom_to_binary(Check)].
+details(Site, Node, Check) -> details_in(<<"findings">>, health(Site, Node), Check).
+
+-spec note_details(site(), site_node(), atom()) -> [{Node :: term(), Detail :: binary()}].
+note_details(Site, Node, Check) -> details_in(<<"notes">>, health(Site, Node), Check).
 
 %% Faults
 
@@ -177,7 +188,33 @@ signal_database(#{context := #{postgres := #{dir := Dir}}}, Signal) ->
     _ = os:cmd(["kill -", Signal, " ", Pid, "; kill -", Signal, " $(ps -o pid= --ppid ", Pid, ")"]),
     ok.
 
+%% The open connections stay.
+-spec refuse_connections(site(), password | full) -> binary().
+refuse_connections(Site, password) -> sql(Site, "ALTER ROLE quorate PASSWORD 'new'");
+refuse_connections(Site, full) -> sql(Site, "ALTER ROLE quorate CONNECTION LIMIT 1").
+
+-spec allow_connections(site()) -> binary().
+allow_connections(Site) ->
+    sql(Site, "ALTER ROLE quorate PASSWORD 'secret-4711' CONNECTION LIMIT -1").
+
+%% Cuts only Erlang's distribution between two nodes. Their members aren't affected.
+-spec cut(site_node(), site_node()) -> ok.
+cut(Node, #{node := Other}) ->
+    on(Node, fun() ->
+        true = erlang:set_cookie(Other, wrong),
+        _ = erlang:disconnect_node(Other),
+        ok
+    end).
+
+-spec mend(site_node(), site_node()) -> ok.
+mend(Node, #{node := Other}) ->
+    on(Node, fun() -> true = erlang:set_cookie(Other, erlang:get_cookie()), ok end).
+
 %% Internals
+
+details_in(Key, Health, Check) ->
+    [{maps:get(<<"about">>, Each), maps:get(<<"detail">>, Each)}
+     || #{<<"name">> := Name} = Each <- maps:get(Key, Health, []), Name =:= atom_to_binary(Check)].
 
 %% A node needs the right to manage in order to merge its embedded member into the cluster.
 boot(#{context := Context, members := Members}, Name, Options) ->

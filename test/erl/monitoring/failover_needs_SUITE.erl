@@ -1,0 +1,161 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% What a failover needs is tried beforehand, and health tells of limits and settings that will
+%% stop a cluster. Health's times are a fifteenth of the default.
+-module(failover_needs_SUITE).
+-include_lib("common_test/include/ct.hrl").
+-include_lib("stdlib/include/assert.hrl").
+-include("quorate_test.hrl").
+-compile([export_all, nowarn_export_all]).
+
+-import(quorate_ct, [await/2, on/2]).
+-import(ct_site, [cli/3, details/3, gate/4, note_details/3, refuses/4, warnings/2]).
+
+-define(THREE, ["a", "b", "c"]).
+
+suite() -> [{timetrap, {minutes, 3}}].
+
+all() -> [{group, connections}, {group, others}].
+
+groups() ->
+    [{connections, [parallel], [the_database_refuses_new_connections, two_workers_are_cut_apart,
+                                manual_connections_are_left_alone]},
+     {others, [parallel], [a_label_on_one_worker, two_of_three_new_members, standbys_fill_a_member,
+                           other_tables_fill, a_collector_hangs, a_scheduler_goes_offline]}].
+
+init_per_testcase(Case, Config) -> [{site, ct_site:open(Case, kind(Case))} | Config].
+
+end_per_testcase(Case, Config) ->
+    ct_site:close(?config(site, Config), filename:join(?config(priv_dir, Config), Case)).
+
+kind(the_database_refuses_new_connections) -> #{store => postgres};
+kind(two_workers_are_cut_apart) -> #{members => standalone};
+kind(manual_connections_are_left_alone) -> #{members => standalone};
+kind(two_of_three_new_members) -> #{members => standalone};
+kind(_) -> #{}.
+
+%% Connections
+
+%% Writes go on over the open connections, and deployments hear of no trouble.
+the_database_refuses_new_connections(Config) ->
+    {Site, [A, B, _]} = start(Config, ?THREE, []),
+    Add = fun() -> on(A, fun() -> ct_shop:call(server, cart, add, 60000) end) end,
+    {ok, 1} = Add(),
+    [begin
+         _ = ct_site:refuse_connections(Site, How),
+         ?awaitMatch([_, _, _], details(Site, B, postgres_cannot_connect)),
+         ok = refuses(Site, B, "tolerance", ["new connection.*", Cause, ".*`--for replicas`"]),
+         ?assertMatch({0, _}, gate(Site, B, "replicas", 60)),
+         ?assertMatch({ok, _}, Add()),
+         ?assertEqual([postgres_cannot_connect], warnings(Site, B) -- [leader_changes]),
+         _ = ct_site:allow_connections(Site),
+         ?assertMatch({0, _}, gate(Site, B, "tolerance", 60))
+     end || {How, Cause} <- [{password, "password authentication failed"}, {full, "too many"}]].
+
+%% No call crosses the cut, so placement must not notice it.
+two_workers_are_cut_apart(Config) ->
+    {Site, [A, B, C]} = start(Config, ?THREE, []),
+    ok = ct_site:cut(B, C),
+    ?awaitMatch([{<<"b@", _/binary>>, <<"count: 1, for example c@", _/binary>>},
+                 {<<"c@", _/binary>>, <<"count: 1, for example b@", _/binary>>}],
+                lists:sort(details(Site, A, workers_apart))),
+    ok = refuses(Site, A, "tolerance", "[bc]@.* can't connect to other workers"),
+    ?assertNot(is_map_key(unreachable, quorate_ct:call(B, quorate_unreachable, summary, []))),
+    ok = ct_site:mend(B, C),
+    ?assertMatch({0, _}, gate(Site, A, "tolerance", 60)).
+
+%% The pings connect the other two, and then have had several rounds.
+manual_connections_are_left_alone(Config) ->
+    Site = ?config(site, Config),
+    Start = fun(Name, Prepare) ->
+        ct_site:start_node(Site, #{name => Name, options => #{prepare => Prepare}}, [])
+    end,
+    Once = fun() -> application:set_env(kernel, dist_auto_connect, once) end,
+    [#{node := Manual} = A, B, #{node := Other}] =
+        ct_fleet:each(fun({Name, Prepare}) -> Start(Name, Prepare) end,
+                      [{"a", Once}, {"b", fun() -> ok end}, {"c", fun() -> ok end}]),
+    ?assertMatch({0, _}, gate(Site, A, "tolerance", 90)),
+    ?awaitMatch([_, _, _], [Up || #{up := true} = Up <- on(B, fun quorate:workers/0)]),
+    [begin
+         _ = quorate_ct:call(B, erlang, disconnect_node, [Other]),
+         ?awaitMatch([Other], quorate_ct:call(B, erlang, nodes, []) -- [Manual])
+     end || _ <- [1, 2, 3, 4]],
+    ?assertEqual([], quorate_ct:call(A, erlang, nodes, [])),
+    ?assertMatch({0, _}, gate(Site, A, "tolerance", 60)).
+
+%% Others
+
+a_label_on_one_worker(Config) ->
+    {Site, [A, B, _]} = start(Config, ?THREE, []),
+    Label = fun(#{node := Node}) ->
+        {0, _} = cli(Site, A, ["worker", "label", atom_to_list(Node), "gpu=yes"])
+    end,
+    Label(A),
+    ok = on(A, fun() -> ct_shop:open_room(gpu, #{placement => #{required => #{gpu => yes}}}) end),
+    ?awaitMatch([{<<"a@", _/binary>>, <<"gpu=yes; sandboxes: 1">>}],
+                note_details(Site, B, label_on_one_worker)),
+    ?assertMatch({0, _}, gate(Site, B, "tolerance", 60)),
+    Label(B),
+    ?awaitMatch([], note_details(Site, B, label_on_one_worker)).
+
+two_of_three_new_members(Config) ->
+    #{context := Context, members := [First, Second, Third]} = Site = ?config(site, Config),
+    [quorate_ct:start_member(Context, Member) || Member <- [First, Second]],
+    A = #{name => "a"},
+    ?awaitMatch([{<<"qc@", _/binary>>, <<"version 1 of ", _/binary>>}],
+                note_details(Site, A, version_waiting)),
+    _ = quorate_ct:start_member(Context, Third),
+    ?awaitMatch([], note_details(Site, A, version_waiting)).
+
+standbys_fill_a_member(Config) ->
+    {Site, [Node]} = start(Config, ["a"], [{settings, #{requests_max => 100}}]),
+    Epoch = on(Node, fun() ->
+        {ok, #{epoch := Held}} = quorate:acquire_lock(mailer, #{ttl => 60000}),
+        [spawn(quorate, await_unlock, [mailer, Held]) || _ <- lists:seq(1, 40)],
+        Held
+    end),
+    ?awaitMatch([{_, <<"lock_waits: 40 of 50">>}], details(Site, Node, calls_filling)),
+    {0, Table} = cli(Site, Node, ["capacity"]),
+    [?assertMatch({match, _}, re:run(Table, Row, [multiline]))
+     || Row <- ["^locks +- +1 +100000 +- +-$", "^lock_waits +\\S+ +40 +50 "]],
+    ok = on(Node, fun() -> quorate:release_lock(mailer, Epoch) end),
+    ?awaitMatch([], details(Site, Node, calls_filling)).
+
+other_tables_fill(Config) ->
+    {Site, [Node]} = start(Config, ["a"], []),
+    {ok, _} = on(Node, fun() ->
+        [{ok, _} = quorate:subscribe(partition, spawn(timer, sleep, [infinity]))
+         || _ <- lists:seq(1, 205)],
+        Keys = [integer_to_binary(N) || N <- lists:seq(1, 3300)],
+        quorate_config_sync:set(maps:from_keys(Keys, on))
+    end),
+    ?awaitMatch([{_, <<"config_values: 3300 of 4096">>}], details(Site, Node, config_filling)),
+    ?awaitMatch([{_, <<"subscribers: 205 of 256">>}], details(Site, Node, subscribers_filling)).
+
+%% OTP's handler writes to a device that has stopped answering. Its callers wait for 5 s at most,
+%% and in the mode `async' not at all.
+a_collector_hangs(Config) ->
+    {Site, [Node]} = start(Config, ["a"], []),
+    Device = on(Node, fun() ->
+        Hung = spawn(timer, sleep, [infinity]),
+        ok = logger:add_handler(collector, logger_std_h, #{config => #{type => {device, Hung}}}),
+        spawn(fun() -> [logger:error("line ~b", [N]) || N <- lists:seq(1, 50)] end),
+        Hung
+    end),
+    ?awaitMatch([{<<"a@", _/binary>>, _}], note_details(Site, Node, log_blocked)),
+    true = quorate_ct:call(Node, erlang, exit, [Device, kill]),
+    ?awaitMatch([], note_details(Site, Node, log_blocked)).
+
+a_scheduler_goes_offline(Config) ->
+    #{context := Context} = Site = ?config(site, Config),
+    Node = ct_nodes:run_application(ct_nodes:boot(Context, "a", #{args => ["+S", "2:2"]}), []),
+    ?assertMatch({0, _}, gate(Site, Node, "ready", 60)),
+    2 = quorate_ct:call(Node, erlang, system_flag, [schedulers_online, 1]),
+    ?awaitMatch([{<<"a@", _/binary>>, _}], details(Site, Node, scheduler_offline)),
+    1 = quorate_ct:call(Node, erlang, system_flag, [schedulers_online, 2]),
+    ?awaitMatch([], details(Site, Node, scheduler_offline)).
+
+%% Helpers
+
+start(Config, Names, Settings) ->
+    Site = ?config(site, Config),
+    {Site, ct_site:start(Site, Names, ct_shop:site_options(Settings))}.
