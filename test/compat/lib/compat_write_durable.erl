@@ -146,7 +146,7 @@ full_history(Worker) ->
 %% Only its origin exempts it from `tree_carry => state'. That setting stays, so this comes last.
 had_waits(Worker) ->
     Id = room(Worker, <<"had waits">>, true, [{timer, 1000, early}]),
-    Setting = record(Worker, {call, quorate_tree_config, configure_carry, [state]}),
+    Setting = record(Worker, {call, application, set_env, [quorate, tree_carry, state]}),
     {received, _, early} = record(Worker, {received, Id}),
     ok = sleep(Worker, Id),
     true = await_saved(Worker, Id, fun(#{origin := #{had_waits := true}, root := Root}) ->
