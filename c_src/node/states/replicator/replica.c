@@ -3,8 +3,8 @@
  * store gets it. The store knows only a state's record (its version and
  * promises), which may be deleted, damaged, or a standby's copy.
  * replica_refuses() rejects outdated requests of other members.
- * replica_submit() drops requests that have to wait, and tells the store
- * whether a write may replace (mend) a damaged record.
+ * replica_submit() drops outdated moves and requests that have to wait, and
+ * tells the store whether a write may replace (mend) a damaged record.
  *
  * The number of a replica set comes from the log entry that named it, like an
  * epoch. A number above last_epoch() thus means that this member has not
@@ -34,6 +34,17 @@ static bool is_newest_move(const struct node *node,
            (replica_set.next != NULL
                 ? replica_set.next->number
                 : replica_set.number) == request->stamp.replica_set;
+}
+
+/* Returns whether a request belongs to a move that a newer move has replaced,
+ * or whose state was removed. Its copy overrides promises, and its replica set
+ * has a higher number than the first set of a later sandbox with the same id.
+ */
+static bool is_outdated_move(const struct node *node,
+                             const struct state_message *request)
+{
+    return request->is_move && request->stamp.replica_set <= last_epoch(node) &&
+           !is_newest_move(node, request);
 }
 
 /* Returns whether a move may overwrite a damaged record. The record's promises
@@ -120,7 +131,7 @@ int replica_submit(struct node *node, uint64_t from, struct bytes head,
         if (request.is_copy) {
             return ERR_MALFORMED;
         }
-        if (is_frozen(node, &request) ||
+        if (is_frozen(node, &request) || is_outdated_move(node, &request) ||
             (from == node->self->id && is_misdirected(node, &request))) {
             return 0; /* the coordinator repeats it */
         }
@@ -174,8 +185,7 @@ static void refuse(struct node *node, const struct link *link,
 
 /* Returns true if the request was refused, or dropped for its sender to repeat.
  * A replica forgets its promises when its sandbox is removed, so only the log
- * can stop a late request of an earlier owner, or of a move that a newer move
- * has replaced. */
+ * can stop a late request of an earlier owner. */
 bool replica_refuses(struct node *node, const struct link *link,
                      struct bytes head, struct bytes value)
 {
@@ -195,8 +205,7 @@ bool replica_refuses(struct node *node, const struct link *link,
         return true;
     }
     if (request.is_move) {
-        return request.stamp.replica_set <= last_epoch(node) &&
-               !is_newest_move(node, &request);
+        return false; /* replica_submit() checks it, as those of this member */
     }
     if (!command_is_epoch_over(&node->machine, request.id,
                                request.stamp.version.epoch)) {

@@ -2,6 +2,7 @@
  * States, as their owners and others see them. */
 #include "base/mem.h"
 #include "node/states/internal.h"
+#include "node/states/replicator/quorum.h"
 #include "node/workers/internal.h"
 #include "state/message.h"
 #include "unit/node/fixture.h"
@@ -396,6 +397,36 @@ static void a_stale_replica_is_a_finding_until_it_is_repaired(void **state)
                "{ok,one,");
 }
 
+/* The move is of an earlier sandbox with this id, and has waited for a replica.
+ */
+static void a_late_move_of_this_member_replaces_nothing(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *caller = fixture_connect(f, 0, "c@127.0.0.1", 0);
+    struct state_message late = {.kind = STATE_KIND_WRITE,
+                                 .is_move = true,
+                                 .has_version = true,
+                                 .id = bytes_of_string("a")};
+    struct buf message;
+
+    await(f, f->node->machine.version == COMMAND_VERSION_MAX);
+    assert_has(
+        ask(f, caller, "state_replicator", "replicate_state", "[\"a\", 1]"),
+        "{ok,");
+    late.stamp.replica_set =
+        registry_sandbox(&f->node->machine.registry, late.id)->created_epoch -
+        1;
+    late.created_epoch = late.stamp.replica_set - 1;
+    late.stamp.version.epoch = late.created_epoch;
+    buf_init(&message, STATE_MESSAGE_HEAD_SIZE_MAX);
+    assert_ok(state_message_encode(&late, &message));
+    assert_ok(replica_submit(f->node, f->node->self->id, buf_bytes(&message),
+                             bytes_of(NULL, 0), NULL));
+    buf_close(&message);
+    assert_has(ask(f, caller, "state_replicator", "recover_state", "[\"a\"]"),
+               "{ok,1,");
+}
+
 int main(void)
 {
 #define TEST(name) \
@@ -411,6 +442,7 @@ int main(void)
         TEST(a_small_state_does_not_overtake_a_big_one),
         TEST(a_big_state_that_cannot_be_read_is_refused),
         TEST(a_read_takes_its_time_as_an_option),
+        TEST(a_late_move_of_this_member_replaces_nothing),
         cmocka_unit_test_setup_teardown(
             the_longest_head_is_sent_with_a_big_value, fixture_three,
             fixture_close),
