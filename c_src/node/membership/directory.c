@@ -126,22 +126,6 @@ static void remove_former(struct node *node, const struct directory *directory)
     }
 }
 
-void directory_adopt(struct node *node, const struct directory *directory)
-{
-    int rv = 0;
-
-    outdated_learn(node, directory);
-    remove_former(node, directory);
-    adopt_names(node, directory);
-    for (uint32_t i = 0; rv == 0 && i < directory->count; i++) {
-        rv = adopt_entry(node, &directory->entries[i]);
-    }
-    if (rv != 0) {
-        node_fail(node, EXIT_SOFTWARE, "out_of_memory", "too many members");
-    }
-    node->membership->descriptor.directory.index = directory->index;
-}
-
 /* Updates the descriptor from the table of members. */
 static void copy_to_descriptor(struct node *node)
 {
@@ -155,6 +139,35 @@ static void copy_to_descriptor(struct node *node)
         members_entry(members_at(&node->members, i), &entry);
         rv = directory_put(directory, &entry);
         ensure(rv == 0);
+    }
+}
+
+void directory_adopt(struct node *node, const struct directory *directory)
+{
+    int rv = 0;
+
+    outdated_learn(node, directory);
+    remove_former(node, directory);
+    adopt_names(node, directory);
+    for (uint32_t i = 0; rv == 0 && i < directory->count; i++) {
+        rv = adopt_entry(node, &directory->entries[i]);
+    }
+    if (rv != 0) {
+        node_fail(node, EXIT_SOFTWARE, "out_of_memory", "too many members");
+    }
+    /* A peer may get the descriptor in this turn, and trusts its index. */
+    copy_to_descriptor(node);
+    node->membership->descriptor.directory.index = directory->index;
+}
+
+/* A waiting member of 0.12 may have sent a directory that lacks a member. */
+static void add_missing(struct node *node, const struct directory *directory)
+{
+    for (uint32_t i = 0; i < directory->count; i++) {
+        if (members_by_id(&node->members, directory->entries[i].id) == NULL &&
+            adopt_entry(node, &directory->entries[i]) != 0) {
+            node_fail(node, EXIT_SOFTWARE, "out_of_memory", "too many members");
+        }
     }
 }
 
@@ -175,6 +188,7 @@ void directory_follow(struct node *node)
                    node->membership->descriptor.directory.index) {
         /* The log has caught up with a directory that a peer has sent. */
         remove_former(node, &node->machine.directory);
+        add_missing(node, &node->machine.directory);
     }
     for (uint32_t i = 0; i < node->members.count; i++) {
         struct member *member = members_at(&node->members, i);

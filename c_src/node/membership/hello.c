@@ -74,15 +74,26 @@ bool hello_is_candidate(const struct node *node, const struct link *link)
            (membership_is_waiting(node) && is_joined(node, name));
 }
 
+/* The table of a waiting member is no copy of a directory: it has that member,
+ * and lacks a voter whose name it uses. So no peer may prefer it to its own. */
+void membership_print_descriptor(const struct node *node, struct buf *text)
+{
+    struct descriptor descriptor = node->membership->descriptor;
+
+    descriptor.version = COMMAND_VERSION_FIRST; /* see versions.c */
+    if (membership_is_waiting(node)) {
+        descriptor.directory.index = 0;
+    }
+    descriptor_print(text, &descriptor);
+}
+
 static void show_descriptor(struct node *node, struct link *link,
                             const char *kind)
 {
-    struct descriptor descriptor = node->membership->descriptor;
     struct buf text;
 
-    descriptor.version = COMMAND_VERSION_FIRST; /* see versions.c */
     buf_init(&text, DESCRIPTOR_SIZE_MAX);
-    descriptor_print(&text, &descriptor);
+    membership_print_descriptor(node, &text);
     if (buf_error(&text) == 0) {
         versions_before_descriptor(node, link);
         links_send_binary(node, link, kind, buf_bytes(&text));

@@ -161,8 +161,10 @@ bool membership_is_outdated(const struct node *node);
  * know it yet. */
 void membership_give_up(struct node *node);
 
-/* What this member tells others of itself and its cluster. */
+/* What this member knows of itself and its cluster, and what it tells others.
+ */
 const struct descriptor *membership_descriptor(const struct node *node);
+void membership_print_descriptor(const struct node *node, struct buf *text);
 
 /* Whether the cluster version is held, and this member is to report that. */
 bool versions_are_held(const struct node *node);

@@ -71,12 +71,10 @@ static void put_past(const struct node *node, struct term_map *map)
 
 static void put_identity(const struct node *node, struct buf *result)
 {
-    struct descriptor descriptor = *membership_descriptor(node);
     struct buf text;
 
-    descriptor.version = COMMAND_VERSION_FIRST;
     buf_init(&text, DESCRIPTOR_SIZE_MAX);
-    descriptor_print(&text, &descriptor);
+    membership_print_descriptor(node, &text);
     etf_put_binary(result, buf_error(&text) == 0 ? buf_bytes(&text)
                                                  : bytes_of(NULL, 0));
     buf_close(&text);

@@ -217,6 +217,52 @@ static void who_is_outdated_hears_no_member(void **state)
     assert_int_equal(members_up(&f->node->members), 1);
 }
 
+static struct descriptor shown_by(const struct node *node)
+{
+    struct descriptor shown;
+    struct buf text;
+
+    buf_init(&text, DESCRIPTOR_SIZE_MAX);
+    membership_print_descriptor(node, &text);
+    assert_ok(descriptor_parse(buf_bytes(&text), &shown));
+    buf_close(&text);
+    return shown;
+}
+
+/* A peer may ask for the descriptor before the turn ends. */
+static void an_adopted_index_comes_with_its_entries(void **state)
+{
+    struct fixture *f = *state;
+    struct directory newer = shown_by(f->node).directory;
+    struct directory_entry added;
+    struct descriptor shown;
+
+    assert_ok(directory_entry_init(
+        &added, 4, 4, bytes_of_string("q4@127.0.0.1"), bytes_of(NULL, 0)));
+    assert_ok(directory_put(&newer, &added));
+    newer.index = 100;
+    directory_adopt(f->node, &newer);
+    shown = shown_by(f->node);
+    assert_int_equal(shown.directory.index, newer.index);
+    assert_non_null(directory_find(&shown.directory, added.id));
+}
+
+/* Its table lacks the member whose name it has. */
+static void a_waiting_member_shows_no_index(void **state)
+{
+    struct fixture *f = *state;
+    struct directory theirs = {.index = 100};
+    struct directory_entry namesake;
+
+    fixture_set(f, 0, "found", "false");
+    fixture_start(f, 0);
+    assert_ok(directory_entry_init(&namesake, 4, 4, f->node->self->name,
+                                   bytes_of(NULL, 0)));
+    assert_ok(directory_put(&theirs, &namesake));
+    directory_adopt(f->node, &theirs);
+    assert_int_equal(shown_by(f->node).directory.index, 0);
+}
+
 int main(void)
 {
 #define TEST(name) \
@@ -230,6 +276,9 @@ int main(void)
         TEST(who_was_there_knows_better),
         TEST(who_was_removed_lets_its_workers_go),
         TEST(who_is_outdated_hears_no_member),
+        TEST(an_adopted_index_comes_with_its_entries),
+        cmocka_unit_test_setup_teardown(a_waiting_member_shows_no_index,
+                                        fixture_idle, fixture_close),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
