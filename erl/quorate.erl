@@ -1414,7 +1414,8 @@ remove_member(Member) -> remove_member(Member, #{}).
 
 %% @doc Removes a running or failed member, and returns the remaining voters. The default
 %% `timeout' is 60,000 ms. Errors: `not_found', `last_member', `{holds_states, Count}' (states
-%% that need this member could not be re-replicated), `busy'.
+%% that need this member could not be re-replicated), `no_quorum' (also if no majority of the
+%% remaining voters answers), `busy'.
 -spec remove_member(node(), opts(#{timeout => time_limit()})) -> result([node()]).
 remove_member(Member, Options) ->
     with_options(Options, fun(Map) ->

@@ -110,7 +110,8 @@ bool consensus_has_log(const struct node *node, uint64_t id, uint64_t index)
 bool consensus_has_answered(const struct node *node, uint64_t id,
                             uint64_t after_ms)
 {
-    return raft_heard_ms(node->consensus->raft, id) > after_ms;
+    return id == node->self->id ||
+           raft_heard_ms(node->consensus->raft, id) > after_ms;
 }
 
 const struct membership *consensus_membership(const struct node *node)

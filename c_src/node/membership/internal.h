@@ -17,6 +17,7 @@ typedef void directory_done_fn(struct node *node, int rv);
 enum member_change_phase {
     MEMBER_CHANGE_IDLE,
     MEMBER_CHANGE_GREETING, /* dials the new member and waits for its hello */
+    MEMBER_CHANGE_POLLING,  /* waits for answers of the remaining voters */
     MEMBER_CHANGE_NAMING,   /* writes its name and address to the log */
     MEMBER_CHANGE_EMPTYING, /* its states get other replicas */
     MEMBER_CHANGE_LINKING,  /* waits for its link, and for the log */
@@ -37,8 +38,9 @@ struct member_change {
     enum member_change_kind kind;
     struct membership target; /* VOTERS */
     uint64_t request;         /* number of the request; 0: none */
-    uint64_t due_ms;          /* timeout of GREETING, LINKING and EMPTYING */
-    uint64_t needing;         /* EMPTYING: states that still need the member */
+    uint64_t began_ms;
+    uint64_t due_ms;  /* timeout of the phase, if it has one */
+    uint64_t needing; /* EMPTYING: states that still need the member */
     struct directory_entry entry; /* its id may be 0 at first */
     struct redial redial;
     bool is_naming;                 /* a directory command is proposed */
@@ -268,6 +270,8 @@ void member_change_voters(struct node *node,
  * which is the case while their number decreases. Before version 3, states keep
  * their replicas. */
 bool replicas_may_leave(struct node *node, uint64_t count);
+/* Counts the states that still need the member that is being removed. */
+uint64_t replicas_count_blocking(const struct node *node);
 
 /* --- newcomers.c ---------------------------------------------------------- */
 

@@ -7,14 +7,16 @@
  *             │            │ to the log│            │
  *             └────────────┴───────────┴────────────┴─▶ error; directory_keep()
  *                                                       cleans up
- *   remove ──▶ NAMING ──▶ EMPTYING ──▶ LINKING ──▶ CHANGING ──▶ answer
- *                │ later       │ earlier ones get other
- *                │ sandboxes   │ replicas, or have enough
- *                │ get no replica there
+ *   remove ──▶ POLLING ──▶ NAMING ──▶ EMPTYING ──▶ LINKING ──▶ CHANGING
+ *                │ a majority │ later     │ earlier ones  │ polls
+ *                │ of the     │ sandboxes │ get other     │ again
+ *                │ remaining  │ get no    │ replicas, or
+ *                │ voters     │ replica   │ have enough
+ *                │ answers    │ there
  *
  * Automatic changes (voters.c) use a part of the same steps: adding a learner
- * starts at NAMING, dropping a failed member works like a removal, and changing
- * the voters is only CHANGING. Manual changes take precedence.
+ * starts at NAMING, dropping a failed member is a removal without polls, and
+ * changing the voters is only CHANGING. Manual changes take precedence.
  *
  * If the leader is lost, the next one continues from the log: it finishes a
  * joint membership, and removes the entry of a member that doesn't take
@@ -218,7 +220,8 @@ uint64_t membership_leaving(const struct node *node)
 {
     const struct member_change *change = &node->membership->change;
 
-    return is_removal(change) && change->phase != MEMBER_CHANGE_IDLE
+    return is_removal(change) && change->phase != MEMBER_CHANGE_IDLE &&
+                   change->phase != MEMBER_CHANGE_POLLING
                ? change->entry.id
                : 0;
 }
@@ -226,7 +229,7 @@ uint64_t membership_leaving(const struct node *node)
 static void empty(struct node *node)
 {
     struct member_change *change = &node->membership->change;
-    uint64_t count = replicas_count_needing(node, change->entry.id);
+    uint64_t count = replicas_count_blocking(node);
     struct request *request;
 
     if (count == 0) {
@@ -338,6 +341,7 @@ static void begin(struct node *node, const struct directory_entry *entry,
     change->entry = *entry;
     change->kind = kind;
     change->request = request;
+    change->began_ms = node->now_ms;
     change->due_ms = node->now_ms + REACH_MS;
     change->redial = (struct redial){.due_ms = 0};
     log_line(LOG_INFO, "members_change_begins", "member=%s kind=%s address=%s",
@@ -404,7 +408,7 @@ static void member_change_remove(struct node *node, struct request *request)
     }
     members_entry(member, &entry);
     begin(node, &entry, MEMBER_CHANGE_REMOVE, request->number);
-    node->membership->change.phase = MEMBER_CHANGE_NAMING;
+    node->membership->change.phase = MEMBER_CHANGE_POLLING;
 }
 
 /* --- The cluster's own changes -------------------------------------------- */
@@ -430,6 +434,37 @@ void member_change_voters(struct node *node,
 
 /* --- Every tick ----------------------------------------------------------- */
 
+/* A change can't be taken back, so one that needs a lost voter would stop the
+ * cluster permanently. voters.c checks the same for its own changes. */
+static bool leaves_majority(const struct node *node)
+{
+    const struct member_change *change = &node->membership->change;
+    const struct membership *now = consensus_membership(node);
+    uint32_t others = 0;
+    uint32_t answered = 0;
+
+    for (uint32_t i = 0; i < now->voter_count; i++) {
+        if (now->voters[i] != change->entry.id) {
+            others++;
+            answered += consensus_has_answered(node, now->voters[i],
+                                               change->due_ms - REACH_MS);
+        }
+    }
+    return answered > others / 2;
+}
+
+/* Returns true once enough of the remaining voters have answered. */
+static bool poll_voters(struct node *node)
+{
+    if (leaves_majority(node)) {
+        return true;
+    }
+    if (node->now_ms >= node->membership->change.due_ms) {
+        fail_with_code(node, ERR_NO_QUORUM);
+    }
+    return false;
+}
+
 static void link_new(struct node *node)
 {
     const struct member *member =
@@ -439,6 +474,10 @@ static void link_new(struct node *node)
         node->membership->voters.plan.type == VOTER_PLAN_DROP &&
         member_stays(member)) {
         (void)finish(node, "returned");
+        return;
+    }
+    if (node->membership->change.kind == MEMBER_CHANGE_REMOVE &&
+        !poll_voters(node)) {
         return;
     }
     if (is_removal(&node->membership->change) ||
@@ -463,6 +502,11 @@ void member_change_tick(struct node *node)
     case MEMBER_CHANGE_GREETING:
         if (node->now_ms >= change->due_ms) {
             fail_with_atom(node, "unreachable");
+        }
+        break;
+    case MEMBER_CHANGE_POLLING:
+        if (poll_voters(node)) {
+            change->phase = MEMBER_CHANGE_NAMING;
         }
         break;
     case MEMBER_CHANGE_NAMING:

@@ -7,9 +7,10 @@ enum { EMPTY_MS = 10000 }; /* longest time without a state that moves away */
 
 /* Returns whether these states would have too few replicas without this member.
  * Without a majority of its replicas, an acknowledged state can't be found
- * again. */
+ * again. A replica counts only if it has answered after `since_ms`, unless that
+ * is 0. */
 static bool needs(const struct node *node, const struct replica_group *set,
-                  uint64_t id)
+                  uint64_t id, uint64_t since_ms)
 {
     const struct membership *now = consensus_membership(node);
     uint32_t left = 0;
@@ -18,14 +19,17 @@ static bool needs(const struct node *node, const struct replica_group *set,
         uint64_t replica = set->members[i];
         const struct member *member = members_by_id(&node->members, replica);
 
-        left += replica != id &&
-                (membership_roles(now, replica) & ROLE_VOTER) != 0 &&
-                (member == NULL || !members_is_void(member->instance));
+        left +=
+            replica != id &&
+            (membership_roles(now, replica) & ROLE_VOTER) != 0 &&
+            (member == NULL || !members_is_void(member->instance)) &&
+            (since_ms == 0 || consensus_has_answered(node, replica, since_ms));
     }
     return replica_group_has(set, id) && left < set->count / 2U + 1;
 }
 
-uint64_t replicas_count_needing(const struct node *node, uint64_t id)
+static uint64_t count_needing(const struct node *node, uint64_t id,
+                              uint64_t since_ms)
 {
     const struct replica_sets *replica_sets =
         &node->machine.registry.replica_sets;
@@ -34,11 +38,27 @@ uint64_t replicas_count_needing(const struct node *node, uint64_t id)
     uint64_t count = 0;
 
     for (uint32_t i = 0; i < replica_sets->count; i++) {
-        if (needs(node, &replica_sets->sets[i], id)) {
+        if (needs(node, &replica_sets->sets[i], id, since_ms)) {
             count += replica_sets->sets[i].states;
         }
     }
-    return needs(node, &holders, id) ? u64_max(count, holders.states) : count;
+    return needs(node, &holders, id, since_ms) ? u64_max(count, holders.states)
+                                               : count;
+}
+
+uint64_t replicas_count_needing(const struct node *node, uint64_t id)
+{
+    return count_needing(node, id, 0);
+}
+
+/* A voter that is silent may have lost its disk. */
+uint64_t replicas_count_blocking(const struct node *node)
+{
+    const struct member_change *change = &node->membership->change;
+
+    return count_needing(node, change->entry.id,
+                         change->kind == MEMBER_CHANGE_REMOVE ? change->began_ms
+                                                              : 0);
 }
 
 bool replicas_may_leave(struct node *node, uint64_t count)

@@ -360,8 +360,7 @@ static bool is_confirmed(struct node *node, const struct voter_plan *plan)
     for (uint32_t i = 0; i < target->voter_count; i++) {
         uint64_t id = target->voters[i];
 
-        if (id == node->self->id ||
-            consensus_has_answered(node, id, voters->intended_ms)) {
+        if (consensus_has_answered(node, id, voters->intended_ms)) {
             answered++;
         } else if ((membership_roles(now, id) & ROLE_VOTER) == 0) {
             return false;

@@ -146,6 +146,63 @@ static void states_go_before_a_member_does(void **state)
     assert_int_equal(f->node->machine.registry.replica_sets.count, 1);
 }
 
+/* Starts three members, and returns the number of their leader. */
+static size_t start_three(struct fixture *f)
+{
+    struct node *leader;
+    size_t number = 0;
+
+    fixture_keep_leases(f);
+    for (size_t i = 0; i < FIXTURE_MEMBERS; i++) {
+        fixture_start(f, i);
+    }
+    leader = fixture_leader(f);
+    while (f->members[number].node != leader) {
+        number++;
+    }
+    await(f, leader->machine.directory.count == FIXTURE_MEMBERS);
+    return number;
+}
+
+/* The change could never be committed, nor be taken back. */
+static void a_removal_that_needs_a_lost_voter_is_refused(void **state)
+{
+    struct fixture *f = *state;
+    size_t first = start_three(f);
+    const struct node *leader = f->members[first].node;
+    struct remote *admin = fixture_connect(f, 0, "admin@127.0.0.1", first);
+
+    fixture_stop(f, (first + 1) % FIXTURE_MEMBERS);
+    fixture_pass(f, 100);
+    assert_string_equal(
+        ask(f, admin, "quorum_manager", "remove_member", "['%s']",
+            f->members[(first + 2) % FIXTURE_MEMBERS].settings.name),
+        "{error,no_quorum}");
+    assert_false(membership_is_joint(consensus_membership(leader)));
+    assert_int_equal(consensus_membership(leader)->voter_count,
+                     FIXTURE_MEMBERS);
+}
+
+static void a_silent_voter_is_no_remaining_replica(void **state)
+{
+    struct fixture *f = *state;
+    size_t first = start_three(f);
+    const struct node *leader = f->members[first].node;
+    const struct member_change *change = &leader->membership->change;
+    struct remote *worker = fixture_worker(f, 1, "w@127.0.0.1", "[]");
+    struct remote *admin = fixture_connect(f, 0, "admin@127.0.0.1", first);
+
+    assert_has(worker_create(f, worker, "a", "#{rf => 3}"), "{ok,");
+    fixture_stop(f, (first + 1) % FIXTURE_MEMBERS);
+    fixture_pass(f, 100);
+    (void)remote_ask(admin, "quorum_manager", "remove_member", "['%s']",
+                     f->members[(first + 2) % FIXTURE_MEMBERS].settings.name);
+    await(f, change->phase == MEMBER_CHANGE_POLLING);
+    fixture_pass(f, 500);
+    assert_int_equal(replicas_count_needing(leader, change->entry.id), 0);
+    assert_int_equal(replicas_count_blocking(leader), 1);
+}
+
 int main(void)
 {
 #define TEST(name) \
@@ -157,6 +214,11 @@ int main(void)
         TEST(who_asked_may_be_gone),
         TEST(one_that_waits_is_added_and_removed),
         TEST(states_go_before_a_member_does),
+        cmocka_unit_test_setup_teardown(
+            a_removal_that_needs_a_lost_voter_is_refused, fixture_three,
+            fixture_close),
+        cmocka_unit_test_setup_teardown(a_silent_voter_is_no_remaining_replica,
+                                        fixture_three, fixture_close),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
