@@ -357,6 +357,18 @@ static void note_stale_replica_set(struct state_table *table,
     check_hope(table, operation, now_ms);
 }
 
+/* A replica's promise refuses a write-back even if it has that very version. It
+ * then counts, or a read that always hears a stale replica first never ends. */
+static bool has_written_back(const struct operation *operation,
+                             const struct state_message *answer)
+{
+    return operation->request.type == STATE_READ &&
+           (answer->status == STATE_STATUS_STALE_EPOCH ||
+            answer->status == STATE_STATUS_STALE_BALLOT) &&
+           answer->has_version &&
+           state_stamp_compare(answer->stamp, operation->newest) == 0;
+}
+
 static int note_answer(struct state_table *table, struct operation *operation,
                        unsigned bit, const struct state_message *answer,
                        uint64_t now_ms)
@@ -365,6 +377,8 @@ static int note_answer(struct state_table *table, struct operation *operation,
 
     if (status == STATE_STATUS_OK && !state_message_is_intact(answer)) {
         status = STATE_STATUS_CORRUPT;
+    } else if (has_written_back(operation, answer)) {
+        status = STATE_STATUS_OK;
     }
     switch (status) {
     case STATE_STATUS_OK:

@@ -286,6 +286,27 @@ static void a_read_waits_for_a_seal_that_is_ahead(void **state)
     assert_completed(fixture, 0, 6, 0);
 }
 
+/* Replica 2 misses the query, and then refuses what it has already. */
+static void a_refused_write_back_counts_where_it_is_stored(void **state)
+{
+    struct fixture *fixture = *state;
+
+    cut(fixture, 3, true);
+    write_now(fixture, 1, 1, "one");
+    cut(fixture, 3, false);
+    network_replica(&fixture->network, 2)->state.promised = 5;
+    network_replica(&fixture->network, 3)->state.promised = 5;
+    cut(fixture, 2, true);
+    start_other(fixture, 1, STATE_READ, 0);
+    run(fixture);
+    assert_int_equal(fixture->count, 0);
+    cut(fixture, 1, true);
+    cut(fixture, 2, false);
+    pass(fixture, 2 * STATE_RETRY_MS);
+    assert_value(fixture, "one");
+    assert_completed(fixture, 0, 1, 1);
+}
+
 static void a_write_without_a_number_takes_the_next(void **state)
 {
     struct fixture *fixture = *state;
@@ -427,6 +448,7 @@ int main(void)
         TEST(a_read_agreed_on_needs_no_write),
         TEST(a_read_writes_back_what_a_minority_has),
         TEST(a_read_waits_for_a_seal_that_is_ahead),
+        TEST(a_refused_write_back_counts_where_it_is_stored),
         TEST(a_write_without_a_number_takes_the_next),
         TEST(an_older_number_is_a_stale_version),
         TEST(a_predecessor_is_not_seen),
