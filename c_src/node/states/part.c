@@ -95,7 +95,8 @@ static void on_members_changed(struct node *node)
 /* An erasure that gets this member's answer then also knows of its files. */
 static void on_member_up(struct node *node, struct member *member)
 {
-    catch_up_member_up(node, member);
+    lags_member_up(node, member);
+    catch_up_again(node);
     set_aside_tell(node, links_member(node, member->id));
 }
 
@@ -119,9 +120,11 @@ static void on_event(struct node *node, const struct command_event *event)
     survivors_event(node, event);
     entry_rounds_event(node, event);
     /* Rounds check only evicted states. If they may not have reached this state
-     * before its load, catch_up.c has to check it. */
+     * before its load, catch_up.c has to check it; and the other way round. */
     if (event->type == EVENT_LOADED && entry_rounds_are_behind(node)) {
         catch_up_loaded(node, event->key);
+    } else if (event->type == EVENT_EVICTED) {
+        catch_up_evicted(node, event->evicted->id);
     }
 }
 
@@ -130,7 +133,7 @@ static const struct member_message messages[] = {
     {.kind = "replicas", .receive = states_receive_batch},
     {.kind = "damaged", .is_binary = true, .receive = damaged_receive},
     {.kind = "full", .is_binary = true, .receive = full_receive},
-    {.kind = "lag", .is_binary = true, .receive = catch_up_receive},
+    {.kind = "lag", .is_binary = true, .receive = lags_receive},
     {.kind = "set_aside",
      .is_first = true,
      .is_binary = true,

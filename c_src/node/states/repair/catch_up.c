@@ -8,13 +8,15 @@
  * These steps read a majority's version and this member's, write the newest
  * state back, and read this member's version again. After possibly missed
  * writes (`is_due`), unchecked states count as lacking this replica. That
- * count, the lag, is sent to the other members, for their reports. */
+ * count, the lag, is sent to the other members (lags.c).
+ *
+ * A write or a move that this member has missed may reach its majority only
+ * after the pass has checked that state. So the states of a pass's first
+ * seconds are checked again. Operations that last longer are sent again. */
 #include "base/ensure.h"
 #include "base/err.h"
-#include "base/fields.h"
 #include "base/mem.h"
 #include "base/numbers.h"
-#include "node/membership/membership.h"
 #include "node/states/entries/entries.h"
 #include "node/states/repair/repair.h"
 #include "node/states/replicator/quorum.h"
@@ -33,8 +35,7 @@ enum {
     PAUSE_MS = 1000, /* after a pass with failures; doubles, as the timeout */
     DOUBLINGS_MAX = 6,
     DAY_MS = 24 * 60 * 60 * 1000,
-    TELL_MS = 5000,
-    REPORT_SIZE = 9,
+    UNDER_WAY_MS = 6000, /* more than the longest pause before a repetition */
 };
 
 enum step { STEP_MAJORITY, STEP_OWN, STEP_REPAIR, STEP_VERIFY };
@@ -43,6 +44,7 @@ struct check {
     struct states_task task;
     struct list link; /* in one of the lists of struct catch_up */
     enum step step;
+    bool is_loaded;            /* handed over by the rounds of evicted states */
     uint64_t created_epoch;    /* of the sandbox */
     struct state_stamp wanted; /* the version that this replica needs */
     struct bytes key;          /* after this structure */
@@ -76,6 +78,7 @@ static void finish(struct catch_up *up, struct check *check, bool is_current)
     ensure(up->check_count > 0);
     up->current += is_current;
     up->failed += !is_current;
+    up->loaded_count -= check->is_loaded;
     up->check_count--;
     list_remove(&check->link);
     mem_free(check);
@@ -159,7 +162,12 @@ static void ask(struct node *node, struct check *check)
     ensure(list_is_empty(&check->link));
     if (!states_find_replica_set(node, &read) ||
         !may_be_stale(node, read.replicas, read.replica_count)) {
-        finish(up, check, true); /* it was removed, or has moved away */
+        /* It was removed or evicted, or has moved away. */
+        if ((!up->is_routine || check->is_loaded) &&
+            evicted_may_have(&node->machine.registry, check->key)) {
+            entry_rounds_again(node);
+        }
+        finish(up, check, true);
         return;
     }
     if (!replica_sets_has_majority(node, read.replicas, read.replica_count)) {
@@ -200,7 +208,7 @@ void catch_up_turn(struct node *node)
 /* --- A pass over all states ----------------------------------------------- */
 
 static void add(struct node *node, struct bytes key,
-                struct replica_set replica_set)
+                struct replica_set replica_set, bool is_loaded)
 {
     struct catch_up *up = &node->states->catch_up;
     struct check *check;
@@ -220,6 +228,8 @@ static void add(struct node *node, struct bytes key,
     check->task.done = answered;
     list_init(&check->link);
     list_append(&up->ready, &check->link);
+    check->is_loaded = is_loaded;
+    up->loaded_count += is_loaded;
     up->check_count++;
 }
 
@@ -241,10 +251,13 @@ static bool add_more(struct node *node)
         }
         sandbox =
             records_after(registry, RECORDS_ALL, id_buf_bytes(&up->after));
-        up->has_sandboxes = sandbox == NULL;
-        if (sandbox != NULL) {
+        up->has_sandboxes =
+            sandbox == NULL ||
+            (up->is_second && up->early.size > 0 &&
+             bytes_compare(sandbox->id, id_buf_bytes(&up->early)) > 0);
+        if (!up->has_sandboxes) {
             id_buf_set(&up->after, sandbox->id);
-            add(node, sandbox->id, registry_replica_set_of(sandbox));
+            add(node, sandbox->id, registry_replica_set_of(sandbox), false);
         }
     }
     LIST_FOREACH (link, &registry->copies) {
@@ -256,7 +269,7 @@ static bool add_more(struct node *node)
         if (copy->number > up->copy) {
             up->copy = copy->number;
             add(node, registry_key_of_copy(copy),
-                registry_replica_set_of_copy(copy));
+                registry_replica_set_of_copy(copy), false);
         }
     }
     return true;
@@ -270,6 +283,13 @@ static void begin_pass(struct node *node)
     up->is_passing = true;
     up->is_routine = !up->is_due && up->failed == 0;
     up->failed_before = up->is_due ? UINT64_MAX : up->failed;
+    up->is_second = up->is_routine && up->settled_ms != 0;
+    if (up->is_due) {
+        up->settled_ms = node->now_ms + UNDER_WAY_MS;
+        up->early.size = 0;
+    } else if (node->now_ms >= up->settled_ms) {
+        up->settled_ms = 0;
+    }
     up->is_due = false;
     up->has_sandboxes = false;
     up->after.size = 0;
@@ -296,14 +316,17 @@ static void end_pass(struct node *node)
     up->again_ms =
         node->now_ms +
         (up->failed > 0 ? (uint64_t)PAUSE_MS << up->doublings : DAY_MS);
+    if (up->failed == 0 && up->settled_ms != 0) {
+        up->again_ms = up->settled_ms;
+    }
     up->doublings =
         up->failed == 0 ? 0 : up->doublings + (up->doublings < DOUBLINGS_MAX);
 }
 
-/* --- What the members know of each other ---------------------------------- */
+/* --- The lag -------------------------------------------------------------- */
 
 /* A daily pass (`is_routine`) adds no lag. UINT64_MAX: all states lag. */
-static struct states_lag own_lag(const struct node *node)
+struct states_lag catch_up_lag(const struct node *node)
 {
     const struct catch_up *up = &node->states->catch_up;
     uint64_t stored = count_stored(node);
@@ -316,7 +339,7 @@ static struct states_lag own_lag(const struct node *node)
         count = stored > up->current ? stored - up->current : 1;
         count = count < up->failed_before ? count : up->failed_before;
     }
-    count = u64_max(count, entry_rounds_lag(node));
+    count = u64_max(count, up->loaded_count + entry_rounds_lag(node));
     return (struct states_lag){.count = count < stored ? count : stored,
                                .has_stale = up->has_stale};
 }
@@ -330,106 +353,6 @@ bool catch_up_has_passed(const struct node *node)
            (!up->is_due && entry_rounds_lag(node) == 0 &&
             node->states->succession.to != node->self->id &&
             (!up->is_passing || up->failed_before != UINT64_MAX));
-}
-
-/* Returns the place of a member's entry, or of a free entry. */
-static struct peer_lag *peer_of(const struct node *node, uint64_t id)
-{
-    struct peer_lag *peers = node->states->catch_up.peers;
-    struct peer_lag *spare = NULL;
-
-    for (size_t i = 0; i < MEMBERS_MAX; i++) {
-        if (peers[i].id == id) {
-            return &peers[i];
-        }
-        if (spare == NULL &&
-            (peers[i].id == 0 ||
-             members_by_id(&node->members, peers[i].id) == NULL)) {
-            spare = &peers[i];
-        }
-    }
-    return spare;
-}
-
-/* Older members neither catch up nor know the message. */
-static bool catches_up(const struct node *node, const struct member *member)
-{
-    return member->is_up && node->machine.version >= COMMAND_VERSION_3 &&
-           versions_known(node, member) >= COMMAND_VERSION_4;
-}
-
-struct states_lag states_lag(const struct node *node,
-                             const struct member *member)
-{
-    const struct peer_lag *peer;
-
-    if (member == NULL || !catches_up(node, member)) {
-        return (struct states_lag){0};
-    }
-    if (member == node->self) {
-        return own_lag(node);
-    }
-    peer = peer_of(node, member->id);
-    return peer != NULL && peer->id == member->id && peer->is_known
-               ? peer->lag
-               : (struct states_lag){.count = UINT64_MAX};
-}
-
-static struct peer_lag *take_peer(struct node *node, uint64_t id)
-{
-    struct peer_lag *peer = peer_of(node, id);
-
-    if (peer != NULL && peer->id != id) {
-        *peer = (struct peer_lag){.id = id};
-    }
-    return peer;
-}
-
-static void tell(struct node *node)
-{
-    struct states_lag lag = own_lag(node);
-    struct buf report;
-
-    buf_init(&report, REPORT_SIZE);
-    for (uint32_t i = 0; i < node->members.count; i++) {
-        const struct member *member = members_at(&node->members, i);
-        struct peer_lag *peer = member != node->self && catches_up(node, member)
-                                    ? take_peer(node, member->id)
-                                    : NULL;
-
-        if (peer == NULL ||
-            (peer->told == lag.count && node->now_ms < peer->tell_ms)) {
-            continue;
-        }
-        buf_clear(&report);
-        buf_put_u64(&report, lag.count);
-        buf_put_u8(&report, lag.has_stale);
-        if (buf_error(&report) == 0) {
-            links_send_member(node, member->id, "lag", buf_bytes(&report));
-            peer->told = lag.count;
-            peer->tell_ms = node->now_ms + TELL_MS;
-        }
-    }
-    buf_close(&report);
-}
-
-int catch_up_receive(struct node *node, struct link *link, struct bytes message,
-                     struct blob *shared)
-{
-    struct peer_lag *peer = take_peer(node, link->member->id);
-    struct fields fields = fields_of(message);
-    uint64_t count = take_u64(&fields);
-    bool has_stale = take_u8(&fields) != 0;
-
-    (void)shared;
-    if (fields.rv != 0) {
-        return ERR_MALFORMED;
-    }
-    if (peer != NULL) {
-        peer->is_known = true;
-        peer->lag = (struct states_lag){.count = count, .has_stale = has_stale};
-    }
-    return 0;
 }
 
 /* --- Events --------------------------------------------------------------- */
@@ -453,6 +376,11 @@ void catch_up_tick(struct node *node)
         (up->is_due || node->now_ms >= up->again_ms)) {
         begin_pass(node);
     }
+    if (up->is_passing && !up->is_second && up->settled_ms != 0 &&
+        up->early.size == 0 && node->now_ms >= up->settled_ms &&
+        !up->has_sandboxes) {
+        up->early = up->after;
+    }
     if (up->is_passing && (up->is_due || add_more(node)) &&
         up->check_count == 0) {
         end_pass(node);
@@ -460,7 +388,7 @@ void catch_up_tick(struct node *node)
     /* A member that is still replaying its log may not know all of its states,
      * and would report too little lag. */
     if (node->is_ready) {
-        tell(node);
+        lags_tell(node);
     }
 }
 
@@ -470,30 +398,37 @@ void catch_up_again(struct node *node)
     entry_rounds_again(node);
 }
 
-/* Checks a sandbox that was loaded before a round had compared its state. */
+/* Checks a sandbox that was loaded before a round had compared its state. If no
+ * pass is running or due, it gets one that has nothing else to check. */
 void catch_up_loaded(struct node *node, struct bytes id)
 {
     const struct sandbox *sandbox =
         registry_sandbox(&node->machine.registry, id);
     struct catch_up *up = &node->states->catch_up;
 
-    if (up->check_count >= 2 * CHECKS_MAX) {
-        up->is_due = true;
-    } else if (!up->is_passing) {
-        up->again_ms = u64_min(up->again_ms, node->now_ms + PAUSE_MS);
-    } else if (sandbox != NULL && !up->is_due) {
-        add(node, id, registry_replica_set_of(sandbox));
+    up->is_due |= up->check_count >= 2 * CHECKS_MAX;
+    if (sandbox == NULL || up->is_due || (!up->is_passing && up->failed > 0)) {
+        return;
     }
+    if (!up->is_passing) {
+        up->is_passing = true;
+        up->is_routine = true;
+        up->failed_before = 0;
+        up->has_sandboxes = true;
+        up->copy = UINT64_MAX;
+    }
+    add(node, id, registry_replica_set_of(sandbox), true);
 }
 
-void catch_up_member_up(struct node *node, struct member *member)
+void catch_up_evicted(struct node *node, struct bytes id)
 {
-    struct peer_lag *peer = peer_of(node, member->id);
+    const struct catch_up *up = &node->states->catch_up;
 
-    if (peer != NULL) {
-        *peer = (struct peer_lag){.id = member->id};
+    if (up->is_due || up->failed > 0 ||
+        (up->is_passing && !up->is_routine && !up->has_sandboxes &&
+         bytes_compare(id, id_buf_bytes(&up->after)) > 0)) {
+        entry_rounds_again(node);
     }
-    catch_up_again(node);
 }
 
 void catch_up_open(struct node *node)

@@ -11,9 +11,6 @@ struct rereplication;
 
 /* --- catch_up.c ----------------------------------------------------------- */
 
-struct states_lag states_lag(const struct node *node,
-                             const struct member *member);
-
 void catch_up_open(struct node *node);
 void catch_up_close(struct node *node);
 void catch_up_tick(struct node *node);
@@ -24,9 +21,18 @@ bool catch_up_has_passed(const struct node *node);
 void catch_up_again(struct node *node);
 /* Checks a sandbox that was loaded before a round had compared its state. */
 void catch_up_loaded(struct node *node, struct bytes id);
-void catch_up_member_up(struct node *node, struct member *member);
-int catch_up_receive(struct node *node, struct link *link, struct bytes message,
-                     struct blob *shared) MUST_USE;
+/* Leaves a state to the rounds if no pass has checked it yet. */
+void catch_up_evicted(struct node *node, struct bytes id);
+struct states_lag catch_up_lag(const struct node *node);
+
+/* --- lags.c --------------------------------------------------------------- */
+
+struct states_lag states_lag(const struct node *node,
+                             const struct member *member);
+void lags_tell(struct node *node);
+void lags_member_up(struct node *node, struct member *member);
+int lags_receive(struct node *node, struct link *link, struct bytes message,
+                 struct blob *shared) MUST_USE;
 
 /* --- damaged.c ------------------------------------------------------------ */
 

@@ -92,6 +92,7 @@ struct catch_up {
     struct list stale; /* for their repair */
     struct list asked; /* for an answer */
     uint32_t check_count;
+    uint32_t loaded_count; /* of these checks: see catch_up_loaded() */
     uint32_t asking;
     uint32_t repairing;
     uint32_t window;      /* repairs at a time */
@@ -106,6 +107,11 @@ struct catch_up {
     uint64_t copy;       /* number of the last conflict copy in the pass */
     uint64_t current;    /* states found or made current in the pass */
     uint64_t failed;
+    bool is_second; /* the pass repeats only the beginning of the last one */
+    uint64_t
+        settled_ms; /* missed operations are over by then; 0: checked since */
+    struct id_buf
+        early; /* where the pass was at that time; empty: at its end */
     uint64_t failed_before; /* in the previous pass; UINT64_MAX: unknown */
     uint32_t doublings;
     uint64_t again_ms;

@@ -438,25 +438,46 @@ static void a_member_without_its_directory_completes_no_copy(void **state)
 }
 
 /* Its links stay up, so nothing else tells it that it has missed a write. */
-static void a_member_catches_up_when_its_directory_returns(void **state)
+/* Writes "a" on the first two members. */
+static void write_without_the_last(struct fixture *f, uint64_t epoch)
 {
-    struct fixture *f = *state;
-    uint64_t epoch = given_sandbox(f, "#{}");
     struct state_message write = promise_of(epoch, UINT64_MAX - 1);
-    struct node *stale = f->members[2].node;
-    const struct catch_up *catch_up = &stale->states->catch_up;
 
-    set_missing(f, stale, true);
-    await(f, catch_up->had_failed_disk && !catch_up->is_due &&
-                 !catch_up->is_passing);
     write.kind = STATE_KIND_WRITE;
     write.has_version = true;
     for (size_t i = 0; i < 2; i++) {
         assert_ok(submit(f->members[i].node, write, true));
         assert_true(record_at(f, f->members[i].node).has_version);
     }
+}
+
+static void a_member_catches_up_when_its_directory_returns(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t epoch = given_sandbox(f, "#{}");
+    struct node *stale = f->members[2].node;
+    const struct catch_up *catch_up = &stale->states->catch_up;
+
+    set_missing(f, stale, true);
+    await(f, catch_up->had_failed_disk && !catch_up->is_due &&
+                 !catch_up->is_passing);
+    write_without_the_last(f, epoch);
     assert_false(record_at(f, stale).has_version);
     set_missing(f, stale, false);
+    await(f, record_at(f, stale).has_version);
+}
+
+static void a_write_that_ends_after_the_pass_is_caught_up(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t epoch = given_sandbox(f, "#{}");
+    struct node *stale = f->members[2].node;
+    struct catch_up *catch_up = &stale->states->catch_up;
+
+    catch_up->is_due = true;
+    await(f, !catch_up->is_due && !catch_up->is_passing);
+    assert_int_equal(catch_up->failed, 0);
+    write_without_the_last(f, epoch);
     await(f, record_at(f, stale).has_version);
 }
 
@@ -477,6 +498,7 @@ int main(void)
         TEST(a_member_without_its_directory_refuses_entries),
         TEST(a_member_without_its_directory_completes_no_copy),
         TEST(a_member_catches_up_when_its_directory_returns),
+        TEST(a_write_that_ends_after_the_pass_is_caught_up),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
