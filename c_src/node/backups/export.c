@@ -12,6 +12,7 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/numbers.h"
 #include "command/backup_record.h"
 #include "etf/term.h"
 #include "etf/writer.h"
@@ -246,8 +247,10 @@ static void read_value(struct node *node, struct request *request,
             return;
         }
         read->type = STATE_SEAL;
+        /* The entry that stopped the cluster may also have granted an epoch. */
         read->epoch =
-            command_epoch(&node->machine, node->machine.applied_index);
+            u64_max(command_epoch(&node->machine, node->machine.applied_index),
+                    sandbox->epoch + 1);
     }
     start_operation(node, request, read);
 }

@@ -69,6 +69,39 @@ static void a_first_write_during_the_seal_is_no_loss(void **state)
     assert_ok(seal_rv);
 }
 
+/* Commands of one turn share an entry, and so an epoch. */
+static void a_final_backup_fences_a_lock_of_its_own_entry(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *caller = fixture_connect(f, 0, "c@127.0.0.1", 0);
+    unsigned long long epoch;
+
+    /* These are the last entries that a new cluster writes by itself. */
+    await(f, f->node->machine.version == COMMAND_VERSION_MAX &&
+                 f->node->machine.directory.count == 1 &&
+                 sessions_of(&f->node->machine.sessions, f->node->self->id) !=
+                     NULL);
+    consensus_submit(f->node, &(struct command){
+                                  .type = COMMAND_LOCK,
+                                  .id = bytes_of_string("a"),
+                                  .lock = {.is_acquisition = 1,
+                                           .ttl_ms = 60000,
+                                           .holder = bytes_of_string("w\001c")},
+                                  .replica_count = 1,
+                                  .replicas = {f->node->self->id}});
+    consensus_submit(f->node, &(struct command){.type = COMMAND_BACKUP_STOP,
+                                                .backup.run = 1});
+    await(f, mode_is_stopped(&f->node->machine));
+    epoch = find(f)->sandbox->epoch;
+    assert_int_equal(epoch, consensus_applied_epoch(f->node));
+    assert_has(ask(f, caller, "backup_manager", "export",
+                   "[#{id => \"a\", birth => %llu, seal => true}]", epoch),
+               "{ok,");
+    assert_has(ask(f, caller, "state_replicator", "replicate_state",
+                   "[\"a\", %llu, late, #{seq => 1}]", epoch),
+               "{error,{stale_epoch,");
+}
+
 int main(void)
 {
 #define TEST(name) \
@@ -76,6 +109,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(a_state_from_before_the_seal_is_missed),
         TEST(a_first_write_during_the_seal_is_no_loss),
+        TEST(a_final_backup_fences_a_lock_of_its_own_entry),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
