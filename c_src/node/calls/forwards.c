@@ -209,6 +209,7 @@ int forwards_receive(struct node *node, struct link *link, struct bytes body,
         return rv == ERR_BUSY || rv == ERR_NOMEM ? 0 : rv;
     }
     request->forward_number = forward.number;
+    request->forward_term = forward.term;
     request->origin = forward.origin;
     if (traceparent_read(forward.traceparent, &parent)) {
         traces_adopt(node, request, &parent, loop_clock_us());

@@ -71,6 +71,7 @@ struct request {
     uint64_t began_us;         /* arrival of the call */
     struct call *call;         /* owned; NULL: forwarded by a member */
     uint64_t forward_number;   /* its number at the forwarding member */
+    uint64_t forward_term;     /* in which this member has accepted it */
     uint64_t origin; /* members_id_of() the calling node; 0: forwarded by an
                         older member */
     struct consensus_read read; /* used while it waits for a read */
@@ -96,7 +97,6 @@ struct request {
     uint64_t refused_term;      /* last term whose leader refused it */
     bool waits_for_sandbox;     /* in the note of a sandbox */
     bool is_unknown;            /* may have been carried out; see retries.c */
-    bool is_repeated;           /* ... but had not been when it came again */
     bool is_settled;            /* its answer needs no deferral (parts.h) */
     bool is_parked;             /* waits for a leader */
     struct api_request api;     /* borrows from `args` */

@@ -203,10 +203,25 @@ static void lead_again(struct node *node, struct request *request)
 {
     if (!retries_answer(node, request)) {
         request->is_unknown = false;
-        request->is_repeated = true;
         request->attempts = 0;
         handler_of(node, &request->api)->lead(node, request);
     }
+}
+
+/* A forwarded call may have waited here while this member lost the leadership
+ * and won it again. Its sender repeats it in the new term, and may answer that
+ * it had no effect, so this attempt must not have one (retries.c). */
+static bool drops_outdated(struct node *node, struct request *request)
+{
+    if (request->call != NULL || request->id.number == 0 ||
+        request->forward_term == consensus_term(node)) {
+        return false;
+    }
+    if (request->link != NULL) {
+        forwards_decline(node, request->link, request->forward_number, true);
+    }
+    request_drop(node, request);
+    return true;
 }
 
 void request_at_read(struct node *node, struct request *request)
@@ -219,7 +234,8 @@ void request_at_read(struct node *node, struct request *request)
         request_drop(node, request);
         return;
     }
-    if (evicted_holds(node, request, request_at_read)) {
+    if (drops_outdated(node, request) ||
+        evicted_holds(node, request, request_at_read)) {
         return;
     }
     if (request->is_unknown) {
@@ -390,6 +406,9 @@ void request_start(struct node *node, struct request *request)
     const struct handler *handler = handler_of(node, &request->api);
     struct link *leader;
 
+    if (drops_outdated(node, request)) {
+        return;
+    }
     if (request->api.since > node->machine.version) {
         check_version(node, request);
         return;

@@ -124,11 +124,6 @@ static void propose(struct node *node, struct request *request)
 /* `rv` is an error of command_check_lock(). */
 static void refuse(struct node *node, struct request *request, int rv)
 {
-    /* If this member has lost the leadership and won it again, the first
-     * attempt of a call may have waited here, and taken the lock since. */
-    if (request->is_repeated && retries_answer(node, request)) {
-        return;
-    }
     if (rv == ERR_IN_USE) {
         results_put_locked(
             result_begin(node),

@@ -387,6 +387,39 @@ static void a_repeated_call_waits_for_the_leaders_version(void **state)
     assert_has(fixture_await_answer(f, caller, number), "{ok,");
 }
 
+/* Its sender repeats it in the new term, and may answer that it had no effect.
+ */
+static void a_forwarded_call_of_an_earlier_term_has_no_effect(void **state)
+{
+    struct fixture *f = *state;
+    struct node *leader;
+    struct node *follower;
+    struct remote *caller;
+    struct request *waiting;
+    size_t at;
+
+    for (size_t i = 0; i < FIXTURE_MEMBERS; i++) {
+        fixture_start(f, i);
+    }
+    leader = fixture_leader(f);
+    at = leader == f->members[0].node ? 1 : 0;
+    follower = f->members[at].node;
+    await(f, follower->machine.version == COMMAND_VERSION_MAX &&
+                 follower->calls->own_session.index != 0);
+    caller = fixture_connect(f, 0, "c@127.0.0.1", at);
+    /* The second write waits for the lock of the first. */
+    (void)remote_ask(caller, "state_replicator", "replicate_state",
+                     "[\"a\", 1]");
+    (void)remote_ask(caller, "state_replicator", "replicate_state",
+                     "[\"a\", 2]");
+    await(f, leader->calls->requests.count == 2);
+    waiting = requests_find(leader, leader->calls->request_number);
+    waiting->forward_term--;
+    await(f, leader->calls->requests.count == 0);
+    assert_has(ask(f, caller, "state_replicator", "recover_state", "[\"a\"]"),
+               "{ok,1,");
+}
+
 /* What the member itself has of a call goes with its link, too. */
 static void nothing_is_left_when_the_member_ends(void **state)
 {
@@ -510,6 +543,9 @@ int main(void)
             fixture_close),
         cmocka_unit_test_setup_teardown(a_restarted_member_claims_no_absence,
                                         fixture_three, fixture_close),
+        cmocka_unit_test_setup_teardown(
+            a_forwarded_call_of_an_earlier_term_has_no_effect, fixture_three,
+            fixture_close),
         TEST(nothing_is_left_when_the_member_ends),
     };
 
