@@ -10,6 +10,7 @@
 
 #include "base/attr.h"
 #include "command/command.h"
+#include "registry/evicted.h"
 #include "registry/locks.h"
 
 #include <stdbool.h>
@@ -211,6 +212,8 @@ int apply_recover_replica_set(struct apply *apply, struct bytes key) MUST_USE;
 bool apply_may_be_evicted(const struct apply *apply);
 /* Asks for the tombstone of a sandbox that is removed, if it needs that. */
 void apply_remove_entry(struct apply *apply, const struct sandbox *sandbox);
+void apply_put_unsound(struct apply *apply, enum entry_store store,
+                       uint32_t number, enum bucket_condition condition);
 
 /* command_evicted_sets.c: the parts of TAKE_OVER and RECOVER. ERR_NOMEM. */
 int apply_recover_evicted(struct apply *apply) MUST_USE;

@@ -225,9 +225,17 @@ static int adopt_sandbox(struct apply *apply,
     }
     rv = apply_import_sandbox(apply, record, record->created_epoch,
                               apply->index);
-    return rv != 0
-               ? rv
-               : apply_release_imported(apply, apply->result->sandbox, record);
+    if (rv != 0) {
+        return rv;
+    }
+    /* The missing entry may return, as a late write. So a removal, or a move to
+     * the members, has to leave a tombstone. */
+    if (apply->command->backup.run == 0 && registry->evicted != NULL &&
+        apply_has_version(apply, COMMAND_VERSION_9)) {
+        apply->result->sandbox->is_marked = true;
+        apply->result->sandbox->is_marked_in_database = true;
+    }
+    return apply_release_imported(apply, apply->result->sandbox, record);
 }
 
 /* With run 0, a running cluster takes back a row whose entry is lost, or

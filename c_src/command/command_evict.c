@@ -336,8 +336,8 @@ int apply_load(struct apply *apply)
     bucket->digest -= entry_hash(entry.item);
     if (bucket_is_empty(bucket) && bucket->digest != 0) {
         /* A store has returned an entry that the log doesn't stand for. */
-        evicted_put_condition(registry->evicted, entry.store,
-                              evicted_bucket_of(entry.id), BUCKET_UNCHECKED);
+        apply_put_unsound(apply, entry.store, evicted_bucket_of(entry.id),
+                          BUCKET_UNCHECKED);
     }
     apply_emit_key(apply, EVENT_LOADED, entry.id, NULL);
     /* Only an outdated entry, after a loss, names a set that is gone. A state

@@ -97,6 +97,24 @@ static int clear(struct apply *apply, const struct command_eviction *given)
     return 0;
 }
 
+/* A single bucket can be lost without a doubt, so it has a date of its own. If
+ * it was unchecked already, the loss has come before that. */
+void apply_put_unsound(struct apply *apply, enum entry_store store,
+                       uint32_t number, enum bucket_condition condition)
+{
+    struct evicted *evicted = apply->machine->registry.evicted;
+    struct bucket *bucket = &evicted->buckets[store][number];
+
+    if (apply_has_version(apply, COMMAND_VERSION_9)) {
+        if (bucket->condition == BUCKET_SOUND) {
+            bucket->lost_until = apply->index;
+        } else if (bucket->condition == BUCKET_UNCHECKED) {
+            bucket->lost_until = u64_max(bucket->lost_until, evicted->doubted);
+        }
+    }
+    evicted_put_condition(evicted, store, number, condition);
+}
+
 int apply_bucket(struct apply *apply)
 {
     const struct command_eviction *given = &apply->command->eviction;
@@ -120,11 +138,13 @@ int apply_bucket(struct apply *apply)
         return bucket->condition == BUCKET_LOST ? clear(apply, given)
                                                 : ERR_STALE_EPOCH;
     }
-    evicted_put_condition(registry->evicted, store, given->bucket,
-                          given->step == BUCKET_STEP_SOUND &&
-                                  !is_accepted(registry->evicted, given)
-                              ? BUCKET_SOUND
-                              : BUCKET_LOST);
+    if (given->step == BUCKET_STEP_SOUND &&
+        !is_accepted(registry->evicted, given)) {
+        evicted_put_condition(registry->evicted, store, given->bucket,
+                              BUCKET_SOUND);
+    } else {
+        apply_put_unsound(apply, store, given->bucket, BUCKET_LOST);
+    }
     return 0;
 }
 

@@ -15,6 +15,8 @@ enum piece {
     PIECE_REMOVAL,
     PIECE_LOSSES = 10, /* since version 6, like the next */
     PIECE_KEPT_STATE,
+    PIECE_LOSS_DATES, /* since version 9: store:8, then bucket:16 lost_until:64
+                         where that isn't 0 */
 };
 
 static const struct field head_fields[] = {
@@ -123,6 +125,32 @@ static void put_buckets(struct buf *out, const struct evicted *evicted,
     block_end(out, start);
 }
 
+/* Returns the number of records. */
+static uint64_t put_loss_dates(struct buf *out, const struct evicted *evicted,
+                               enum entry_store store)
+{
+    const struct bucket *all = evicted->buckets[store];
+    size_t start;
+    uint32_t i = 0;
+
+    while (i < EVICTED_BUCKETS && all[i].lost_until == 0) {
+        i++;
+    }
+    if (i == EVICTED_BUCKETS) {
+        return 0;
+    }
+    start = begin(out, PIECE_LOSS_DATES, NULL, NULL);
+    buf_put_u8(out, (uint8_t)store);
+    for (; i < EVICTED_BUCKETS; i++) {
+        if (all[i].lost_until != 0) {
+            buf_put_u16(out, (uint16_t)i);
+            buf_put_u64(out, all[i].lost_until);
+        }
+    }
+    block_end(out, start);
+    return 1;
+}
+
 static void put_tally(struct buf *out, const struct evicted_tally *tally)
 {
     const struct tally_key key = evicted_key_of(tally);
@@ -155,6 +183,7 @@ static uint64_t put_kept(struct buf *out, const struct kept_states *kept)
 uint64_t evicted_put_records(struct buf *out, const struct evicted *evicted)
 {
     const struct bytes first = bytes_of("", 0);
+    uint64_t date_count;
     size_t start;
 
     if (evicted == NULL) {
@@ -171,6 +200,8 @@ uint64_t evicted_put_records(struct buf *out, const struct evicted *evicted)
     }
     put_buckets(out, evicted, ENTRIES_MEMBERS);
     put_buckets(out, evicted, ENTRIES_DATABASE);
+    date_count = put_loss_dates(out, evicted, ENTRIES_MEMBERS);
+    date_count += put_loss_dates(out, evicted, ENTRIES_DATABASE);
     for (const struct evicted_tally *tally =
              tree_from(&evicted->tallies, first);
          tally != NULL; tally = tree_after(&evicted->tallies, tally->key)) {
@@ -181,7 +212,7 @@ uint64_t evicted_put_records(struct buf *out, const struct evicted *evicted)
          removal = tree_after(&evicted->removals, removal->id)) {
         block_end(out, begin(out, PIECE_REMOVAL, removal_fields, removal));
     }
-    return (uint64_t)1 + evicted->set_count + ENTRY_STORES +
+    return (uint64_t)1 + evicted->set_count + ENTRY_STORES + date_count +
            evicted->tally_count + evicted->removal_count +
            put_kept(out, &evicted->kept);
 }
@@ -238,6 +269,23 @@ static void take_buckets(struct evicted *evicted, struct fields *fields)
         }
     }
     fields_require(fields, i == EVICTED_BUCKETS);
+}
+
+static void take_loss_dates(struct evicted *evicted, struct fields *fields)
+{
+    uint8_t store = take_u8(fields);
+
+    fields_require(fields, store < ENTRY_STORES);
+    while (fields_more(fields)) {
+        uint32_t i = take_u16(fields);
+        uint64_t epoch = take_u64(fields);
+
+        if (fields_require(fields, i < EVICTED_BUCKETS && epoch != 0 &&
+                                       evicted->buckets[store][i].condition !=
+                                           BUCKET_SOUND)) {
+            evicted->buckets[store][i].lost_until = epoch;
+        }
+    }
 }
 
 static int take_tally(struct registry *registry, struct fields *fields)
@@ -300,6 +348,8 @@ int evicted_take_record(struct registry *registry, struct fields *fields)
         take_states_set(registry, fields);
     } else if (piece == PIECE_BUCKETS) {
         take_buckets(registry->evicted, fields);
+    } else if (piece == PIECE_LOSS_DATES) {
+        take_loss_dates(registry->evicted, fields);
     } else if (piece == PIECE_TALLY) {
         rv = take_tally(registry, fields);
     } else if (piece == PIECE_LOSSES) {

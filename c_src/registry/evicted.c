@@ -417,6 +417,8 @@ void evicted_put_condition(struct evicted *evicted, enum entry_store store,
         evicted->buckets[store][bucket].condition != BUCKET_SOUND;
     if (condition != BUCKET_SOUND) {
         evicted->unsound[store]++;
+    } else {
+        evicted->buckets[store][bucket].lost_until = 0;
     }
     evicted->buckets[store][bucket].condition = condition;
 }

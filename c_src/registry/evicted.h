@@ -33,6 +33,9 @@ struct bucket {
     uint64_t digest;  /* sum of entry_hash() of its evicted sandboxes */
     uint64_t changed; /* epoch; an earlier read of an entry is out of date */
     uint64_t floor;   /* entries with a lower version are void */
+    /* Epoch up to which it may have lost items; since cluster version 9. 0: it
+     * is sound, only doubted, or was lost in an earlier version. */
+    uint64_t lost_until;
     uint32_t count;
     enum bucket_condition condition;
 };

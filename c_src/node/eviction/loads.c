@@ -95,20 +95,15 @@ int eviction_load(struct node *node, struct bytes id, eviction_found_fn *found,
 }
 
 /* Returns whether the other store may have a newer entry: the sandbox may have
- * moved there, and this store may lack the tombstone. It may have lost it,
- * which needs an earlier doubt (`doubted`). Or the sandbox was adopted from its
- * row in a lost bucket, and so got none. A scan of one store can't tell. */
+ * moved there, and this store may have lost the tombstone. A scan of one store
+ * can't tell. */
 static bool may_be_superseded(const struct evicted *evicted,
                               const struct entry *entry)
 {
     enum entry_store other =
         entry->store == ENTRIES_MEMBERS ? ENTRIES_DATABASE : ENTRIES_MEMBERS;
-    uint32_t bucket = evicted_bucket_of(entry->id);
-    bool is_sound =
-        evicted->buckets[entry->store][bucket].condition == BUCKET_SOUND;
 
-    return (evicted->doubted != 0 || !is_sound) &&
-           evicted->buckets[other][bucket].count > 0;
+    return evicted->buckets[other][evicted_bucket_of(entry->id)].count > 0;
 }
 
 /* Loads with an entry that the caller's scan has just returned. It is read

@@ -118,9 +118,6 @@ struct row_entries {
     bool is_scan_spoilt; /* a mark got lost during this scan */
     uint32_t salvaging;  /* rows of the last page */
     uint32_t unsound;    /* buckets that the scan has known from its start */
-    /* Unsound buckets at the last tick, and the epoch when they last grew. */
-    uint32_t noticed_unsound;
-    uint64_t loss_epoch;
     /* That were marked; the last is that of the workers (tables.c). */
     uint64_t table_revisions[CLUSTER_TABLES_MAX + 1];
     uint64_t config_epoch; /* up to which the database has the configuration */
@@ -394,7 +391,6 @@ void salvage_tick(struct node *node);
 /* Returns whether a bucket of the database is unchecked or lost. */
 bool salvage_is_due(const struct node *node);
 uint32_t salvage_count_unsound(const struct node *node);
-void salvage_notice_losses(struct node *node); /* at each tick */
 /* Returns whether an item of such a bucket is older than the entry in the row
  * of its state, and so counts as missing. */
 bool salvage_is_outdated(const struct node *node, const struct entry *item,

@@ -26,18 +26,6 @@ bool salvage_is_due(const struct node *node)
     return salvage_count_unsound(node) > 0;
 }
 
-/* The log dates only a doubt, but a single bucket can be lost without one. */
-void salvage_notice_losses(struct node *node)
-{
-    struct row_entries *entries = &node->postgres->row_entries;
-    uint32_t unsound = salvage_count_unsound(node);
-
-    if (unsound > entries->noticed_unsound) {
-        entries->loss_epoch = eviction_epoch(node);
-    }
-    entries->noticed_unsound = unsound;
-}
-
 static enum bucket_condition condition_of(const struct node *node,
                                           struct bytes id)
 {
@@ -120,16 +108,21 @@ static void was_sought(struct node *node, void *arg, int rv,
 /* A tombstone from before the loss may have been replaced by an entry that is
  * lost: an id can be created again before its tombstone is written, and a state
  * can return from the members. A late write can also put such a tombstone in
- * the place of a deleted entry. */
+ * the place of a deleted entry. Before cluster version 9 a loss has no date, so
+ * no tombstone counts: a removed sandbox that returns is the lesser harm. */
 static bool proves_removal(const struct node *node, const struct entry *item,
                            const struct backup_record *row)
 {
     const struct evicted *evicted = node->machine.registry.evicted;
-    uint64_t loss_epoch = node->postgres->row_entries.loss_epoch;
+    const struct bucket *bucket;
 
-    return evicted != NULL && item->is_tombstone &&
-           item->version >= row->created_epoch &&
-           item->version >= u64_max(evicted->doubted, loss_epoch);
+    if (evicted == NULL || !item->is_tombstone) {
+        return false;
+    }
+    bucket = &evicted->buckets[ENTRIES_DATABASE][evicted_bucket_of(row->id)];
+    return item->version >= row->created_epoch &&
+           (bucket->condition != BUCKET_LOST || bucket->lost_until != 0) &&
+           item->version >= u64_max(evicted->doubted, bucket->lost_until);
 }
 
 /* False: the row can't be adopted. */

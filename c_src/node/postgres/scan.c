@@ -139,7 +139,6 @@ void scan_tick(struct node *node)
     struct row_entries *entries = &node->postgres->row_entries;
     uint32_t unsound = salvage_count_unsound(node);
 
-    salvage_notice_losses(node);
     if (eviction_awaits_salvage(node) || unsound > entries->unsound) {
         entries->scan_ms = 0;
     } else {

@@ -22,7 +22,7 @@ static void call_for(size_t ticks, size_t id)
 
 static void raise_version(void)
 {
-    world.version = COMMAND_VERSION_6;
+    world.version = COMMAND_VERSION_MAX;
     sim_elect(&world.hosts[world.leadership.leader - 1]);
 }
 
@@ -267,8 +267,8 @@ void case_an_item_is_deleted_after_the_pass(void)
     sql_delete_item(1);
 }
 
-/* The bucket is lost without a doubt, and the adopted sandbox leaves no
- * tombstone in the database. Its item then arrives as a late write. */
+/* The bucket is lost without a doubt, and the adopted sandbox migrates. Its
+ * item then returns, even in the place of a tombstone. */
 void case_a_deleted_item_returns_after_a_migration(void)
 {
     struct packet item;
@@ -288,6 +288,31 @@ void case_a_deleted_item_returns_after_a_migration(void)
     accept_loss();
     while (evicted()->unsound[ENTRIES_DATABASE] > 0) {
         world_tick();
+    }
+}
+
+/* The adopted sandbox is removed. A late write of its item succeeds unless the
+ * removal has left a tombstone. */
+void case_a_deleted_item_returns_after_a_removal(void)
+{
+    struct packet item;
+
+    raise_version();
+    world.database_percent = 100;
+    evict_new(0);
+    item = world.primary.rows[0].item;
+    sql_delete_item(0);
+    while (sandbox_of(0) == NULL) {
+        call_for(HOSTS, 0);
+    }
+    owner_remove(0);
+    pass(SETTLE_TICKS);
+    if (world.primary.rows[0].last_tombstone == 0) {
+        world.primary.rows[0].item = item;
+    }
+    call_for(SETTLE_TICKS, 0);
+    if (sandbox_of(0) != NULL) {
+        world_fail("a removed sandbox is back");
     }
 }
 

@@ -358,6 +358,9 @@ static void remove_root(void)
 static void run(uint64_t seed)
 {
     static const uint32_t database_percents[] = {0, 0, 40, 100};
+    static const uint32_t versions[] = {
+        COMMAND_VERSION_MAX, COMMAND_VERSION_MAX, COMMAND_VERSION_MAX,
+        COMMAND_VERSION_8, COMMAND_VERSION_5};
     static void (*const cases[])(void) = {
         case_entry_of_a_migrated_sandbox,
         case_tombstone_of_a_predecessor,
@@ -372,7 +375,8 @@ static void run(uint64_t seed)
         case_a_copy_arrives_after_the_successor,
         case_a_deleted_item_returns_after_a_migration,
         case_a_late_tombstone_replaces_a_deleted_item,
-        case_the_holder_fails_during_the_only_eviction};
+        case_the_holder_fails_during_the_only_eviction,
+        case_a_deleted_item_returns_after_a_removal};
     const bool is_case = seed < sizeof(cases) / sizeof(cases[0]);
     struct event *event;
 
@@ -387,8 +391,7 @@ static void run(uint64_t seed)
     world.late_percent = is_case ? 0 : 1U << draw(5);
     world.database_percent = database_percents[seed % 4];
     /* A case raises it when it wants to. */
-    world.version =
-        is_case || seed % 5 == 4 ? COMMAND_VERSION_5 : COMMAND_VERSION_6;
+    world.version = is_case ? COMMAND_VERSION_5 : versions[seed % 5];
     world.page_max = 1 + draw(IDS + 1);
     list_init(&world.events);
     command_machine_init(&world.committed.machine, 1, oracle_event, NULL);

@@ -73,11 +73,12 @@ try standby_cleans_up node/states/evicted/suspects.c 'node->states->holder.round
 try loss_unchecked command/command_database.c '!is_complete' false
 try absent_while_lost registry/presence.c 'return PRESENCE_LOST;' 'return PRESENCE_ABSENT;'
 try clear_without_pass node/eviction/check.c 'checks->salvaged_ms;' 'UINT64_MAX;'
-try clear_reads_one_store node/eviction/loads.c '(evicted->doubted != 0 || !is_sound)' false
-try both_stores_only_after_doubt node/eviction/loads.c '!is_sound' false
+try clear_reads_one_store node/eviction/loads.c 'evicted_bucket_of(entry->id)].count > 0' '0].count > UINT32_MAX'
+try adoption_does_not_mark command/command_database.c 'apply->result->sandbox->is_marked = true;' ''
 try earlier_tombstone_counts node/postgres/salvage.c \
-    'item->version >= u64_max(evicted->doubted, loss_epoch)' true
-try only_a_doubt_dates_a_loss node/postgres/scan.c 'salvage_notice_losses(node);' ''
+    'item->version >= u64_max(evicted->doubted, bucket->lost_until)' true
+try only_a_doubt_dates_a_loss command/command_evicted_sets.c 'bucket->lost_until = apply->index;' \
+    'bucket->lost_until = 1;'
 try read_ignores_row node/postgres/evicted.c 'row.size > 0' false
 
 try holder_behind_horizon node/states/entries/entry_pull.c 'if (has_gone_back(node, horizon))' 'if (false)'

@@ -204,6 +204,7 @@ void case_an_item_is_deleted_after_the_pass(void);
 void case_a_copy_arrives_after_the_removal(void);
 void case_a_copy_arrives_after_the_successor(void);
 void case_a_deleted_item_returns_after_a_migration(void);
+void case_a_deleted_item_returns_after_a_removal(void);
 void case_a_late_tombstone_replaces_a_deleted_item(void);
 void case_the_holder_fails_during_the_only_eviction(void);
 

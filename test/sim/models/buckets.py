@@ -5,6 +5,7 @@
   A read   takes the newest item of both stores. In a bucket that isn't sound, an entry of another
            sandbox than that of the row counts as missing.
   The leader's pass adopts the row of a missing entry in a lost bucket, and deletes the rows of absent ids.
+           That marks the sandbox, since its entry may return.
            Only a tombstone from after the loss shows that the sandbox of a row was removed.
   CLEAR    voids all entries. It waits for an operator, for a pass after that decision, and until the
            remaining entries are loaded. They are loaded by a read, since the other store may be newer.
@@ -21,8 +22,7 @@
 
   An entry without which an unchecked bucket has the log's digest gets a tombstone. Until then it isn't loaded.
 
-A sandbox whose row has survived must stay. A removal that the database has lost may be undone, and so
-may that of a sandbox whose deleted item returns: an adopted sandbox isn't marked, so it gets no tombstone.
+A sandbox whose row has survived must stay. A removal that the database has lost may be undone.
 Other ids keep the bucket from being empty. eviction.py has the races within these steps."""
 import sys
 from collections import namedtuple
@@ -34,7 +34,7 @@ BROKEN = ("loss_unchecked", "only_counts_compared", "absent_while_unchecked", "a
           "clear_reads_one_store", "clear_keeps_entries", "evict_into_lost_bucket",
           "tombstone_only_if_marked", "row_deleted_without_read", "earlier_tombstone_counts",
           "items_without_beat", "read_ignores_row", "pass_ignores_digest", "row_deletion_unnoticed",
-          "leftover_without_digest", "clear_after_further_loss", "both_stores_only_after_doubt",
+          "leftover_without_digest", "clear_after_further_loss", "adoption_does_not_mark",
           "only_a_doubt_dates_a_loss")
 LOG_MAX = 8
 DATABASE, MEMBERS = 0, 1
@@ -80,8 +80,7 @@ def arrived(s, sandbox):
     if s.must_stay:
         problem = None if sandbox == s.must_stay else "an outdated entry hides a state"
     else:
-        is_restored = s.deleted and s.deleted.sandbox == sandbox and s.items[DATABASE] == s.deleted
-        problem = None if s.may_return or is_restored else "a removed sandbox is back"
+        problem = None if s.may_return else "a removed sandbox is back"
     return s._replace(loaded=sandbox, problem=problem)
 
 
@@ -141,7 +140,8 @@ def pass_steps(s, broken):
                 item.version > loss or broken == "earlier_tombstone_counts"):
             yield "the pass takes the sandbox for removed", done
         else:
-            yield "the pass adopts the row", arrived(done, Sandbox(s.row, DATABASE))
+            marked = None if broken == "adoption_does_not_mark" else DATABASE
+            yield "the pass adopts the row", arrived(done._replace(marked=marked), Sandbox(s.row, DATABASE))
 
 
 def bucket_steps(s, broken):
@@ -160,9 +160,7 @@ def bucket_steps(s, broken):
                                       and broken != "clear_after_further_loss"):
         yield "the entries are counted", s._replace(clearing="counted", counted=bool(item))
     elif s.clearing == "passed":
-        reads_one = broken == "clear_reads_one_store" or (
-            broken == "both_stores_only_after_doubt" and s.doubted == -1)
-        newest = item and (item if reads_one else read(s, broken))
+        newest = item and (item if broken == "clear_reads_one_store" else read(s, broken))
         loads = newest and newest.sandbox and broken != "clear_without_loading"
         yield "the rest is loaded", (load(s, newest) if loads else s)._replace(clearing="loaded")
     elif s.clearing == "loaded":

@@ -142,6 +142,46 @@ static void only_a_lost_bucket_takes_back_a_row(void **state)
         registry_sandbox(&f->machine.registry, text("a"))->created_epoch, 2);
 }
 
+/* Returns the bucket of "a", which the log has found lost in this version. */
+static const struct bucket *given_a_loss(struct fixture *f, uint32_t version)
+{
+    const uint32_t bucket = evicted_bucket_of(text("a"));
+
+    assert_ok(act(f, DATABASE_BIND, 0));
+    given_a_bucket(f, BUCKET_SOUND);
+    assert_ok(step(f, (struct command){.type = COMMAND_RAISE,
+                                       .cluster.version = version}));
+    assert_ok(
+        step(f, (struct command){.type = COMMAND_BUCKET,
+                                 .epoch = command_epoch(&f->machine, f->index),
+                                 .eviction = {.store = ENTRIES_DATABASE,
+                                              .bucket = bucket,
+                                              .step = BUCKET_STEP_LOST}}));
+    return &f->machine.registry.evicted->buckets[ENTRIES_DATABASE][bucket];
+}
+
+static void a_loss_is_dated_and_its_adoption_marks(void **state)
+{
+    struct fixture *f = *state;
+    const struct bucket *bucket = given_a_loss(f, COMMAND_VERSION_9);
+
+    assert_int_equal(bucket->lost_until, command_epoch(&f->machine, f->index));
+    assert_ok(adopt(f, sandbox_record(2)));
+    assert_ok(step(f, (struct command){.type = COMMAND_STOP, .id = text("a")}));
+    assert_int_equal(evicted_removal(&f->machine.registry, text("a"))->store,
+                     ENTRIES_DATABASE);
+}
+
+static void version_8_neither_dates_nor_marks(void **state)
+{
+    struct fixture *f = *state;
+
+    assert_int_equal(given_a_loss(f, COMMAND_VERSION_8)->lost_until, 0);
+    assert_ok(adopt(f, sandbox_record(2)));
+    assert_ok(step(f, (struct command){.type = COMMAND_STOP, .id = text("a")}));
+    assert_null(evicted_removal(&f->machine.registry, text("a")));
+}
+
 static void a_recovery_keeps_the_states_and_fences(void **state)
 {
     struct fixture *f = *state;
@@ -352,6 +392,10 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(late_steps_change_nothing, set_up,
                                         tear_down_machine),
+        cmocka_unit_test_setup_teardown(a_loss_is_dated_and_its_adoption_marks,
+                                        set_up, tear_down_machine),
+        cmocka_unit_test_setup_teardown(version_8_neither_dates_nor_marks,
+                                        set_up, tear_down_machine),
         cmocka_unit_test_setup_teardown(only_a_lost_bucket_takes_back_a_row,
                                         set_up, tear_down_machine),
         cmocka_unit_test_setup_teardown(adoption_keeps_births_and_raises_epochs,
