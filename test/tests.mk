@@ -30,7 +30,7 @@ Long series
   make sim        SEEDS random runs of clusters in virtual time, from SEED on;
                   SEED=n alone: that one again, and what of its faults it needs
   make sim-eviction  the same for members that evict sandboxes
-  make sim-locks     the same for whole members, and holders of locks
+  make sim-cluster   the same for whole members; SECS=n: for so long; PLAN=file
   make fuzz       every fuzz target for SECS seconds (T=name: one of them)
   make chaos      SECS seconds of everything that goes wrong with five hosts,
                   from SEED; takes root; SHORT=1: some seconds
@@ -156,18 +156,27 @@ EVICTION_INPUTS := $(EVICTION_OBJECTS) $B/test/lib/system/no_sync.o
 $B/sim/eviction: $(EVICTION_INPUTS) $B/libquorate_shell.a $B/libquorate_core.a $B/link
 	@mkdir -p $(@D)
 	$(call link,$(UNIT_LDFLAGS) -z muldefs)
-# The same holds for these (test/sim/locks/world.h).
-LOCKS_OBJECTS := $(call objects,$(wildcard test/sim/locks/*.c))
-LOCKS_INPUTS := $(LOCKS_OBJECTS) $(call objects,test/sim/linear.c test/lib/signals.c \
-    test/lib/system/no_sync.c test/unit/node/terms.c)
-$B/sim/locks: $(LOCKS_INPUTS) $B/libquorate_shell.a $B/libquorate_core.a $B/link
+# The same holds for these (test/sim/cluster/system/system.h). The state store is compiled once
+# more with a small log, since each start reads all of it.
+CLUSTER_OBJECTS := $(call objects,$(wildcard test/sim/cluster/*.c test/sim/cluster/*/*.c))
+SMALL_LOG := -DSTATE_WAL_KIB=128
+SMALL_LOG_OBJECTS := $(patsubst %.c,$B/sim/small/%.o,\
+    $(shell grep -l STATE_WAL_SIZE c_src/store/state/*.c))
+$B/sim/small/%.o: %.c $B/flags | deps-build
 	@mkdir -p $(@D)
-	$(call link,$(UNIT_LDFLAGS) -z muldefs,-lcmocka)
+	$(call compile,$(SMALL_LOG))
+CLUSTER_INPUTS := $(CLUSTER_OBJECTS) $(SMALL_LOG_OBJECTS) \
+    $(call objects,test/sim/linear.c test/lib/signals.c test/unit/node/terms.c)
+CLUSTER_WRAPS := $(foreach f,raft_new wal_open state_db_delete state_db_retire mem_alloc \
+    mem_alloc_array mem_realloc mem_copy mem_free,-Xlinker --wrap=$f)
+$B/sim/cluster: $(CLUSTER_INPUTS) $B/libquorate_shell.a $B/libquorate_core.a $B/link
+	@mkdir -p $(@D)
+	$(call link,$(UNIT_LDFLAGS) -z muldefs $(CLUSTER_WRAPS),-lcmocka)
 # The words before and after a mutant's source that link it, in place of its object, with $1.
 link_mutant = '$(CC) $(CPPFLAGS) $(CFLAGS) -fno-lto $(LDFLAGS) $(UNIT_LDFLAGS) -z muldefs $1' \
     '$B/libquorate_shell.a $B/libquorate_core.a $(LLHTTP_ARCHIVE) $(LDLIBS) $2'
 
-.PHONY: sim-locks locks-program locks-mutations locks-chaos-mutations
+.PHONY: sim-cluster cluster-program cluster-mutations locks-chaos-mutations
 .PHONY: sim-eviction eviction-program eviction-mutations raft-mutations
 .PHONY: sim sim-mutations erl-mutations unit-mutations deploy-mutations chaos-mutations
 sim: $B/sim/sim
@@ -177,14 +186,20 @@ sim-eviction: $B/sim/eviction
 	$(Q)$B/sim/eviction '$(or $(SEED),0)' '$(SEEDS)'
 eviction-mutations: $B/sim/eviction
 	$(Q)test/sim/eviction/mutations.sh $(call link_mutant,$(EVICTION_INPUTS))
-locks-program: $B/sim/locks
-sim-locks: $B/sim/locks
-	$(Q)$B/sim/locks '$(or $(SEED),0)' '$(SEEDS)'
-locks-mutations: $B/sim/locks
-	$(Q)test/sim/locks/mutations.sh $(call link_mutant,$(LOCKS_INPUTS),-lcmocka)
+cluster-program: $B/sim/cluster
+# SECS takes the place of SEEDS only if it is given.
+cluster_batch = $(if $(filter file,$(origin SECS)),$(if $(filter-out 1,$(SEEDS)),--seeds '$(SEEDS)'),\
+    --seconds '$(SECS)')
+sim-cluster: $B/sim/cluster
+	$(Q)test/sim/cluster/doubles.sh '$B'
+	$(Q)$B/sim/cluster $(if $(SEED),--seed '$(SEED)') $(if $(JOBS),--jobs '$(JOBS)') \
+	    $(if $(PLAN),--plan '$(PLAN)',$(or $(strip $(cluster_batch)),--shrink 600)) $(PIN)
+cluster-mutations: $B/sim/cluster
+	$(Q)test/sim/cluster/mutations.sh \
+	    $(call link_mutant,$(SMALL_LOG) $(CLUSTER_WRAPS),-lcmocka) '$(CLUSTER_INPUTS)'
 locks-chaos-mutations: deps-chaos all $B/libquorate_shell.a
 	$(Q)test/chaos/locks/mutations.sh $(call link_mutant,$(MAIN_OBJECT))
-sim-mutations: raft-mutations eviction-mutations locks-mutations
+sim-mutations: raft-mutations eviction-mutations cluster-mutations
 raft-mutations: deps-unit
 	$(Q)test/sim/mutations.sh '$B/sim'
 erl-mutations: deps-long all erl $B/libquorate_shell.a
@@ -407,5 +422,5 @@ instructions: all deps-instructions
 	$(Q)test/bench/instructions
 
 -include $(patsubst %.o,%.d,$(filter $B/test/%,$(UNIT_OBJECTS)) $(UNIT_TESTS:%=%.o) \
-    $(SIM_OBJECTS) $(EVICTION_OBJECTS) $(LOCKS_OBJECTS) $(REPLAY_OBJECTS) \
+    $(SIM_OBJECTS) $(EVICTION_OBJECTS) $(CLUSTER_OBJECTS) $(SMALL_LOG_OBJECTS) $(REPLAY_OBJECTS) \
     $(call objects,$(wildcard test/fuzz/*.c test/bench/*.c test/lib/peer/*.c)))

@@ -25,9 +25,14 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+/* The size is a part of the file's format. Only the simulator changes it. */
+#ifndef STATE_WAL_KIB
+#define STATE_WAL_KIB (8 * 1024)
+#endif
+
 enum {
-    STATE_WAL_SIZE = 8 * 1024 * 1024, /* bytes */
-    STATE_WAL_PAGE = 4096,            /* alignment of records */
+    STATE_WAL_SIZE = STATE_WAL_KIB * 1024, /* bytes */
+    STATE_WAL_PAGE = 4096,                 /* alignment of records */
     STATE_WAL_HEADER_SIZE = 32,
 };
 

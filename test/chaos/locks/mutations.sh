@@ -1,7 +1,7 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
 # Known faults of members, which a short `make chaos LOCKS=1` has to name. They show that its checks
-# can fail; the subtle faults are in test/sim/locks/mutations.sh. See test/lib/mutations.sh.
+# can fail; the subtle faults are in test/sim/cluster/mutations.sh. See test/lib/mutations.sh.
 #   mutations.sh COMPILER LIBRARIES   the words before and after a C file that link the program
 set -euo pipefail
 cd "$(dirname "$0")/../../.."

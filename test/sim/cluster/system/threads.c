@@ -1,23 +1,24 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The threads of the stores, as coroutines. A thread runs until it waits for a
- * condition, so mutexes are never contended, and a seed determines the order.
- * The time between a signal and its effect stands for the disk's latency. */
+ * condition or for a flush, so mutexes are never contended, and a seed
+ * determines the order. */
 #include "base/ensure.h"
-#include "sim/locks/world.h"
+#include "base/numbers.h"
+#include "sim/cluster/system/system.h"
 #include "store/thread.h"
 
 #include <stdlib.h>
 #include <ucontext.h>
 
-enum { THREADS_MAX = 64, STACK_SIZE = 1024 * 1024 };
+enum { THREADS_MAX = 64, STACK_SIZE = 512 * 1024 };
 
 struct thread {
     struct host *host; /* NULL: the slot is free */
     ucontext_t context;
-    void *stack;
+    void *stack; /* stays with the slot */
     void *(*run)(void *);
     void *arg;
-    const pthread_cond_t *awaited; /* NULL: it is signalled, or new */
+    const pthread_cond_t *awaited; /* NULL: it is signalled, sleeps or is new */
     uint64_t due_ms;               /* then, by the true time */
     uint64_t timeout_ms;           /* otherwise, by the clock of its host */
     bool has_ended;
@@ -27,14 +28,6 @@ static struct thread threads[THREADS_MAX];
 static size_t used_count;
 static struct thread *running;
 static ucontext_t main_context;
-
-uint64_t disk_due_ms(void)
-{
-    const struct host *host = world.current;
-
-    return world.now_ms +
-           draw(world.now_ms < host->slow_until_ms ? host->slow_ms : 3);
-}
 
 static void enter(void)
 {
@@ -61,10 +54,11 @@ int thread_start(pthread_t *ret_thread, void *(*run)(void *), void *arg)
     }
     *ret_thread = (pthread_t)(thread - threads);
     used_count += *ret_thread == used_count;
-    *thread = (struct thread){.host = world.current,
-                              .stack = malloc(STACK_SIZE),
-                              .run = run,
-                              .arg = arg};
+    *thread = (struct thread){
+        .host = world.current,
+        .stack = thread->stack != NULL ? thread->stack : malloc(STACK_SIZE),
+        .run = run,
+        .arg = arg};
     make_context(thread);
     return 0;
 }
@@ -91,6 +85,15 @@ bool thread_wait_until(pthread_cond_t *cond, pthread_mutex_t *mutex,
     return thread->awaited == NULL;
 }
 
+void threads_sleep_until(uint64_t until_ms)
+{
+    if (running != NULL && until_ms > world.now_ms) {
+        running->awaited = NULL;
+        running->due_ms = until_ms;
+        ensure(swapcontext(&running->context, &main_context) == 0);
+    }
+}
+
 int pthread_cond_wait(pthread_cond_t *cond, pthread_mutex_t *mutex)
 {
     return thread_wait_until(cond, mutex, UINT64_MAX) ? 0 : -1;
@@ -101,7 +104,8 @@ int pthread_cond_signal(pthread_cond_t *cond)
     for (size_t i = 0; i < used_count; i++) {
         if (threads[i].host != NULL && threads[i].awaited == cond) {
             threads[i].awaited = NULL;
-            threads[i].due_ms = disk_due_ms();
+            threads[i].due_ms = world.now_ms + draw(2);
+            host_wake(threads[i].host, threads[i].due_ms);
         }
     }
     return 0;
@@ -116,7 +120,6 @@ int pthread_join(pthread_t number, void **ret_result)
         ensure(thread->awaited == NULL || thread->timeout_ms != UINT64_MAX);
         resume(thread);
     }
-    free(thread->stack);
     thread->host = NULL;
     return 0;
 }
@@ -126,17 +129,31 @@ int pthread_detach(pthread_t number)
     return pthread_join(number, NULL);
 }
 
+static uint64_t due_ms(const struct thread *thread)
+{
+    if (thread->host != world.current || thread->has_ended) {
+        return NEVER;
+    }
+    return thread->awaited == NULL
+               ? thread->due_ms
+               : host_true_ms(thread->host, thread->timeout_ms);
+}
+
 void threads_step(void)
 {
-    uint64_t clock_ms = host_clock_ms(world.current);
-
     for (size_t i = 0; i < used_count; i++) {
-        struct thread *thread = &threads[i];
-
-        if (thread->host == world.current && !thread->has_ended &&
-            (thread->awaited == NULL ? thread->due_ms <= world.now_ms
-                                     : thread->timeout_ms <= clock_ms)) {
-            resume(thread);
+        if (due_ms(&threads[i]) <= world.now_ms) {
+            resume(&threads[i]);
         }
     }
+}
+
+uint64_t threads_due_ms(void)
+{
+    uint64_t first_ms = NEVER;
+
+    for (size_t i = 0; i < used_count; i++) {
+        first_ms = u64_min(first_ms, due_ms(&threads[i]));
+    }
+    return first_ms;
 }

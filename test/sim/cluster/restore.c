@@ -1,21 +1,22 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The operator takes a final backup, destroys the cluster, and restores the
  * backup into a new cluster, by the calls of c_src/node/backups/README.md. That
- * takes less than a `ttl`, and the holders keep calling all the while. */
+ * can take less than a `ttl`, and the holders keep calling all the while. */
 #include "base/ensure.h"
 #include "command/backup_record.h"
 #include "etf/match.h"
 #include "etf/writer.h"
-#include "sim/locks/world.h"
+#include "sim/cluster/oracle/oracle.h"
 #include "unit/node/terms.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 
-enum { BACKUP_SIZE_MAX = 4096, PATIENCE_MS = 3000, ATTEMPTS_MAX = 200 };
+enum { BACKUP_SIZE_MAX = 256 * 1024, PATIENCE_MS = 3000, ATTEMPTS_MAX = 200 };
 
 /* Sends the arguments until the answer is clear, and requires success. A member
- * that hasn't applied the stop yet refuses an export with `in_use`. */
+ * that hasn't applied the stop yet refuses an export with `in_use`, and one
+ * that has just started with `unreachable`. */
 static struct bytes manage(const char *function, struct buf *arguments)
 {
     struct caller *caller = caller_of(OPERATOR);
@@ -26,13 +27,14 @@ static struct bytes manage(const char *function, struct buf *arguments)
             world_tick();
         }
         if (!caller_is_unclear(caller) &&
-            !caller_got(caller, "{error,in_use}")) {
+            !caller_got(caller, "{error,in_use}") &&
+            !caller_got(caller, "{error,unreachable}")) {
             break;
         }
         world_pass(50);
     }
     if (!caller_got(caller, "ok") && !caller_got(caller, "{ok,")) {
-        world_fail("%s answers %s", function, caller->text.data);
+        world_fail("restore", "%s answers %s", function, caller->text.data);
     }
     buf_close(arguments);
     return buf_bytes(&caller->answer);
@@ -79,7 +81,7 @@ static void export_one(struct bytes listed, struct buf *page)
     buf_put_block(page, state);
 }
 
-static size_t take_backup(struct buf pages[IDS])
+static size_t take_backup(struct buf pages[IDS_MAX])
 {
     struct buf list;
     struct bytes records;
@@ -94,7 +96,7 @@ static size_t take_backup(struct buf pages[IDS])
     buf_put_bytes(&list, records);
     cursor = cursor_of(buf_bytes(&list));
     while (cursor_block(&cursor, &records) == 0) {
-        ensure(count < IDS);
+        ensure(count < IDS_MAX);
         buf_init(&pages[count], BACKUP_SIZE_MAX);
         export_one(records, &pages[count++]);
     }
@@ -122,25 +124,28 @@ static bool is_of_the_newest_version(const struct host *leader)
            leader->node->machine.version == COMMAND_VERSION_MAX;
 }
 
-void restore_into_new_cluster(const char *dir)
+void restore_into_new_cluster(void)
 {
-    struct buf pages[IDS];
-    const size_t count = take_backup(pages);
+    struct buf pages[IDS_MAX];
     char text[128];
+    size_t count;
 
+    world.is_spared = true;
+    faults_repair(NULL);
+    count = take_backup(pages);
     /* A restore needs an empty cluster, so callers come after its beginning. */
     world.is_private = true;
     world.is_restoring = true;
     (void)snprintf(text, sizeof(text),
                    "[#{run => 1, name => \"final\", epoch => %" PRIu64 "}]",
                    oracle_end_cluster());
-    members_begin(dir);
+    members_begin();
     while (!is_of_the_newest_version(members_leader())) {
         world_tick();
     }
     (void)manage_text("backup_manager:begin_restore", text);
     world.is_private = false;
-    world_pass(draw(400));
+    world_pass(rng_below(&world.hosts[OPERATOR].rng, 400));
     for (size_t i = 0; i < count; i++) {
         import_page(&pages[i]);
     }
@@ -148,5 +153,7 @@ void restore_into_new_cluster(const char *dir)
                    "[#{run => 1, sandboxes => %zu, copies => 0}]", count);
     (void)manage_text("backup_manager:end_restore", text);
     world.is_restoring = false;
-    tally->restores++;
+    world.is_spared = false;
+    history_end_restore();
+    tally(TALLY_OF_RESTORES);
 }

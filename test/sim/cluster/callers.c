@@ -1,13 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Nodes without the library. Each has a link to every member, and one call at a
- * time. A call that it has given up may still arrive, and take effect. */
+ * Nodes without the library. Each connects to a member when it calls it, and
+ * has one call at a time. A call that it has given up may still arrive, and
+ * take effect. */
 #include "base/ensure.h"
+#include "base/numbers.h"
 #include "dist/control.h"
 #include "etf/match.h"
 #include "etf/writer.h"
 #include "io/peers.h"
 #include "lib/signals.h"
-#include "sim/locks/world.h"
+#include "sim/cluster/system/system.h"
 #include "unit/node/terms.h"
 
 #include <stdarg.h>
@@ -15,13 +17,13 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { TERM_SIZE_MAX = 64 * 1024, TEXT_SIZE = 256, DIAL_MS = 50 };
+enum { TERM_SIZE_MAX = 1024 * 1024, TEXT_SIZE = 256, DIAL_MS = 50 };
 
-static struct caller callers[CALLERS];
+static struct caller callers[HOSTS - MEMBER_HOSTS];
 
 struct caller *caller_of(size_t host)
 {
-    return &callers[host - MEMBERS];
+    return &callers[host - MEMBER_HOSTS];
 }
 
 static void end_call(struct caller *caller, struct bytes answer)
@@ -69,7 +71,7 @@ static void on_down(void *arg, struct peer *peer, const char *reason)
 
 void callers_begin(void)
 {
-    for (size_t i = MEMBERS; i < HOSTS; i++) {
+    for (size_t i = MEMBER_HOSTS; i < HOSTS; i++) {
         struct caller *caller = caller_of(i);
         const struct peers_config config = {
             .name = bytes_of_string(world.hosts[i].name),
@@ -78,6 +80,7 @@ void callers_begin(void)
         struct peers *peers;
 
         caller->host = &world.hosts[i];
+        world.current = caller->host;
         ensure(peers_new(NULL, &config, &peers) == 0);
         inbox_init(&caller->inbox, config.name, peers_creation(peers));
         buf_init(&caller->answer, TERM_SIZE_MAX);
@@ -85,23 +88,41 @@ void callers_begin(void)
     }
 }
 
+void callers_end(void)
+{
+    for (size_t i = MEMBER_HOSTS; i < HOSTS; i++) {
+        struct caller *caller = caller_of(i);
+
+        peers_free(caller->host->peers);
+        buf_close(&caller->answer);
+        buf_close(&caller->text);
+    }
+}
+
+static void step(struct caller *caller)
+{
+    struct host *host = caller->host;
+
+    world.current = host;
+    (void)net_receive(host->peers);
+    if (caller->is_waiting && world.now_ms >= caller->give_up_ms) {
+        end_call(caller, bytes_of(NULL, 0));
+    }
+    host->due_ms = u64_min(net_due_ms(host->peers),
+                           caller->is_waiting ? caller->give_up_ms : NEVER);
+    if (host_index(host) != OPERATOR) {
+        holder_step(host_index(host));
+    }
+}
+
 void callers_step(void)
 {
-    for (size_t i = MEMBERS; i < HOSTS; i++) {
-        struct caller *caller = caller_of(i);
-        struct peers *peers = caller->host->peers;
-        const char *member = world.hosts[world.now_ms / DIAL_MS % MEMBERS].name;
+    for (size_t i = MEMBER_HOSTS; i < HOSTS; i++) {
+        const struct host *host = &world.hosts[i];
 
-        if (world.now_ms < caller->host->frozen_until_ms) {
-            continue;
-        }
-        if (world.now_ms % DIAL_MS == 0 &&
-            (!world.is_private || i == OPERATOR)) {
-            ensure(peers_dial(peers, bytes_of_string(member), NULL, 0) == 0);
-        }
-        (void)net_receive(peers);
-        if (caller->is_waiting && world.now_ms >= caller->give_up_ms) {
-            end_call(caller, bytes_of(NULL, 0));
+        if (world.now_ms >= host->due_ms &&
+            world.now_ms >= host->frozen_until_ms) {
+            step(caller_of(i));
         }
     }
 }
@@ -114,24 +135,28 @@ static struct bytes self_of(const struct caller *caller)
 void caller_send(struct caller *caller, uint32_t patience_ms,
                  const char *function, struct bytes arguments)
 {
-    const char *member = caller->member != NULL
-                             ? caller->member->name
-                             : world.hosts[draw(MEMBERS)].name;
-    struct peer *peer =
-        peers_find(caller->host->peers, bytes_of_string(member));
+    struct host *host = caller->host;
+    struct host *member =
+        caller->member != NULL ? caller->member : members_any(&host->rng);
+    struct peer *peer = world.is_private && host_index(host) != OPERATOR
+                            ? NULL
+                            : net_connect(host->peers, member);
     const char *colon = strchr(function, ':');
     struct buf message;
 
     buf_clear(&caller->answer);
     buf_clear(&caller->text);
-    terms_print(&caller->text, arguments);
-    trace("%s asks %s for %s %.*s", caller->host->name, member, function,
-          (int)caller->text.size, caller->text.data);
-    buf_clear(&caller->text);
+    if (world.is_traced) {
+        terms_print(&caller->text, arguments);
+        trace("%s asks %s for %s %.*s", host->name, member->name, function,
+              (int)size_min(caller->text.size, TEXT_SIZE), caller->text.data);
+        buf_clear(&caller->text);
+    }
     caller->member = NULL;
     caller->number++;
     caller->is_waiting = true;
     caller->give_up_ms = world.now_ms + (peer != NULL ? patience_ms : DIAL_MS);
+    host_wake(host, caller->give_up_ms);
     if (peer == NULL) {
         return;
     }

@@ -4,8 +4,10 @@
 
 #include "base/ensure.h"
 #include "base/list.h"
+#include "base/numbers.h"
 #include "io/sys.h"
-#include "sim/locks/world.h"
+#include "sim/cluster/oracle/oracle.h"
+#include "sim/cluster/system/system.h"
 
 #include <stdlib.h>
 #include <time.h>
@@ -21,6 +23,7 @@ struct work {
 };
 
 struct loop {
+    struct host *host;
     struct loop_config config;
     struct list works;
     uint64_t deadline_ms;
@@ -38,6 +41,16 @@ static uint64_t clock_us(const struct host *host)
 uint64_t host_clock_ms(const struct host *host)
 {
     return clock_us(host) / 1000;
+}
+
+uint64_t host_true_ms(const struct host *host, uint64_t clock_ms)
+{
+    if (clock_ms == NEVER) {
+        return NEVER;
+    }
+    return (u64_minus(clock_ms * 1000, host->boot_us) * 1000 + host->rate_ppm -
+            1) /
+           host->rate_ppm;
 }
 
 uint64_t loop_clock_us(void)
@@ -77,7 +90,7 @@ uint64_t loop_now_ms(const struct loop *loop)
 void sys_random(void *data, size_t size)
 {
     for (size_t i = 0; i < size; i++) {
-        ((uint8_t *)data)[i] = (uint8_t)rng_next(&world.rng);
+        ((uint8_t *)data)[i] = (uint8_t)rng_next(&world.current->rng);
     }
 }
 
@@ -88,6 +101,7 @@ int loop_new(const struct loop_config *config, struct loop **ret_loop)
     struct loop *loop = calloc(1, sizeof(*loop));
 
     ensure(loop != NULL);
+    loop->host = world.current;
     loop->config = *config;
     loop->turn_ms = calloc(1, sizeof(*loop->turn_ms));
     ensure(loop->turn_ms != NULL);
@@ -145,34 +159,61 @@ void loop_set_busy_poll(struct loop *loop, uint32_t time_us)
 void loop_wake(struct loop *loop)
 {
     loop->is_woken = true;
+    host_wake(loop->host, world.now_ms);
 }
 
 void loop_stop(struct loop *loop)
 {
-    (void)loop;
-    world_fail("%s ends by itself", world.current->name);
+    loop->host->has_ended = true;
+}
+
+void loop_signal(struct loop *loop, int signum)
+{
+    loop->config.on_signal(loop->config.arg, signum);
+}
+
+static uint64_t due_ms(const struct loop *loop)
+{
+    uint64_t first_ms = host_true_ms(loop->host, loop->deadline_ms);
+
+    LIST_FOREACH (item, &loop->works) {
+        first_ms =
+            u64_min(first_ms, LIST_ENTRY(item, struct work, link)->due_ms);
+    }
+    first_ms = u64_min(first_ms, threads_due_ms());
+    first_ms = u64_min(first_ms, net_due_ms(loop->host->peers));
+    return loop->is_woken ? world.now_ms : first_ms;
+}
+
+static void take_turn(struct loop *loop)
+{
+    struct host *host = loop->host;
+    bool is_due = loop->deadline_ms <= host_clock_ms(host);
+
+    threads_step();
+    while (finish_work(loop, world.now_ms)) {
+        is_due = true;
+    }
+    if (net_receive(host->peers) || is_due || loop->is_woken) {
+        loop->is_woken = false;
+        loop->config.turn(loop->config.arg);
+        if (!disk_has_crashed(host->disk)) {
+            net_flush(host->peers);
+            loop->config.flushed(loop->config.arg);
+            oracle_watch(host);
+        }
+    }
+    *loop->turn_ms = 0;
 }
 
 void loop_step(struct loop *loop)
 {
-    struct host *host = world.current;
+    struct host *host = loop->host;
 
-    for (size_t turns = 0; turns < TURNS_MAX; turns++) {
-        bool is_due = loop->deadline_ms <= host_clock_ms(host);
-
-        threads_step();
-        while (finish_work(loop, world.now_ms)) {
-            is_due = true;
-        }
-        if (!net_receive(host->peers) && !is_due && !loop->is_woken) {
-            *loop->turn_ms = 0;
-            return;
-        }
-        loop->is_woken = false;
-        loop->config.turn(loop->config.arg);
-        net_flush(host->peers);
-        loop->config.flushed(loop->config.arg);
-        *loop->turn_ms = 0;
-        oracle_watch(host->node);
+    for (size_t turns = 0; turns < TURNS_MAX && host->due_ms <= world.now_ms &&
+                           !host->has_ended && !disk_has_crashed(host->disk);
+         turns++) {
+        take_turn(loop);
+        host->due_ms = due_ms(loop);
     }
 }

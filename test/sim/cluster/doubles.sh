@@ -1,0 +1,26 @@
+#!/bin/bash
+# SPDX-License-Identifier: Apache-2.0
+# The simulator is linked with -z muldefs, which says nothing if a function has been renamed in the
+# product, so that its double no longer replaces it. This requires that the product or LMDB calls
+# each function of system/ that the simulator doesn't declare as its own.
+#   doubles.sh FOLDER-OF-OBJECTS
+set -euo pipefail
+export LC_ALL=C
+here=$(dirname "$0")
+lmdb=$(ldd "$1/sim/cluster" | awk '/liblmdb/ { print $3 }')
+
+# Only a fortified build calls __open_2 and __openat_2.
+doubles() {
+    nm --defined-only -g "$1"/test/sim/cluster/system/*.o |
+        awk '$2 == "T" && $3 !~ /^__open/ { sub(/^__wrap_/, "", $3); print $3 }' | sort -u
+}
+known() {
+    { nm -u "$1"/libquorate_{shell,core}.a && nm -D -u "$lmdb"; } | awk '{ sub(/@.*/, ""); print $2 }'
+    grep -o '[a-z_]*(' "$here/system/system.h" | tr -d '('
+}
+
+idle=$(comm -23 <(doubles "$1") <(known "$1" | sort -u))
+if [ -n "$idle" ]; then
+    echo "these doubles of test/sim/cluster/system replace nothing: ${idle//$'\n'/ }" >&2
+    exit 1
+fi

@@ -1,0 +1,395 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Carries out the faults of the plan, each at its moment. */
+#include "base/ensure.h"
+#include "node/internal.h"
+#include "node/membership/membership.h"
+#include "sim/cluster/system/system.h"
+
+enum { AWAITED_MAX = 4, AWAIT_MS = 8000, CALLS_MAX = 12 };
+
+typedef void fault_fn(struct host *member, uint32_t ms);
+
+static size_t next_fault;
+static const struct fault *awaited[AWAITED_MAX]; /* for their moments */
+static struct rng choices;                       /* of the current fault */
+
+static uint32_t choose(uint32_t bound)
+{
+    return (uint32_t)rng_below(&choices, bound);
+}
+
+/* --- Processes and power -------------------------------------------------- */
+
+static void crash(struct host *member, uint32_t ms)
+{
+    member_crash(member, ms);
+}
+
+/* Long enough to be replaced, in most seeds. */
+static void long_crash(struct host *member, uint32_t ms)
+{
+    member_crash(member, 2 * ms + 4000);
+}
+
+static void crash_at_call(struct host *member, uint32_t ms, uint32_t percent)
+{
+    const bool hits_restart = choose(4) == 0;
+
+    member->pause_ms = ms;
+    if (hits_restart) {
+        member_crash(member, ms);
+    }
+    disk_plan_crash(member->disk, 1 + choose(CALLS_MAX), percent);
+}
+
+static void kill_at_call(struct host *member, uint32_t ms)
+{
+    crash_at_call(member, ms, 0);
+}
+
+static void power_cut(struct host *member, uint32_t ms)
+{
+    crash_at_call(member, ms, choose(2) == 0 ? 50 : 100);
+}
+
+/* It also hits the disks of members that are down. */
+static void blackout(struct host *member, uint32_t ms)
+{
+    (void)member;
+    FOREACH_MEMBER_HOST (host) {
+        if (host->member_id != 0) {
+            host->pause_ms = choose(ms);
+            disk_crash(host->disk, choose(2) == 0 ? 50 : 100);
+        }
+        if (host->node == NULL) {
+            disk_release(host->disk);
+        }
+    }
+}
+
+static void stop(struct host *member, uint32_t ms)
+{
+    member->pause_ms = ms * (1 + choose(3));
+    member_sigterm(member);
+}
+
+static void stop_all(struct host *member, uint32_t ms)
+{
+    (void)member;
+    FOREACH_MEMBER_HOST (host) {
+        if (host->node != NULL && world.now_ms >= host->frozen_until_ms) {
+            stop(host, ms);
+        }
+    }
+}
+
+/* The Erlang node of an embedded member crashes. */
+static void orphan(struct host *member, uint32_t ms)
+{
+    member->pause_ms = ms;
+    supervisor_input(member->node, bytes_of(NULL, 0));
+}
+
+static void freeze(struct host *member, uint32_t ms)
+{
+    member->frozen_until_ms = world.now_ms + ms;
+}
+
+/* The member has read its clock for a turn, but not yet its input. */
+static void freeze_in_turn(struct host *member, uint32_t ms)
+{
+    (void)loop_now_ms(member->node->loop);
+    freeze(member, ms);
+}
+
+static void freeze_caller(struct host *member, uint32_t ms)
+{
+    (void)member;
+    freeze(&world.hosts[MEMBER_HOSTS + choose(HOLDERS_MAX)], ms);
+}
+
+static void step_down(struct host *member, uint32_t ms)
+{
+    (void)ms;
+    if (consensus_is_leader(member->node)) {
+        consensus_step_down(member->node);
+        loop_wake(member->node->loop);
+    }
+}
+
+static void slow_disks(struct host *member, uint32_t ms)
+{
+    FOREACH_MEMBER_HOST (host) {
+        if (host == member || choose(10) < 7) {
+            disk_slow_down(host->disk, ms, 20 + choose(280));
+        }
+    }
+}
+
+/* --- The network ---------------------------------------------------------- */
+
+static struct host *any_peer(void)
+{
+    return choose(10) < 6 ? members_any(&choices)
+                          : &world.hosts[MEMBER_HOSTS + choose(HOLDERS_MAX)];
+}
+
+static void deafen(struct host *member, uint32_t ms)
+{
+    FOREACH_MEMBER_HOST (host) {
+        net_stall(host, member, ms);
+    }
+}
+
+/* Its callers still reach it. */
+static void isolate(struct host *member, uint32_t ms)
+{
+    deafen(member, ms);
+    FOREACH_MEMBER_HOST (host) {
+        net_stall(member, host, ms);
+    }
+}
+
+/* Half of the routes between members stall, and come back in random order. */
+static void clog_routes(struct host *member, uint32_t ms)
+{
+    (void)member;
+    FOREACH_MEMBER_HOST (from) {
+        FOREACH_MEMBER_HOST (to) {
+            if (choose(2) == 0) {
+                net_stall(from, to, choose(ms));
+            }
+        }
+    }
+}
+
+static void stall_input(struct host *member, uint32_t ms)
+{
+    net_stall(any_peer(), member, ms);
+}
+
+static void stall_output(struct host *member, uint32_t ms)
+{
+    net_stall(member, any_peer(), ms);
+}
+
+static void break_link(struct host *member, uint32_t ms)
+{
+    (void)ms;
+    net_break(member, any_peer());
+}
+
+/* --- Moments and targets -------------------------------------------------- */
+
+static struct host *find_leaver(void)
+{
+    FOREACH_MEMBER_HOST (host) {
+        if (host->node != NULL &&
+            host->node->lifecycle->shutdown.remaining > 0) {
+            return host;
+        }
+    }
+    return NULL;
+}
+
+static struct host *find_newest(void)
+{
+    struct host *newest = NULL;
+
+    FOREACH_MEMBER_HOST (host) {
+        if (host->node != NULL &&
+            (newest == NULL || host->start_ms > newest->start_ms)) {
+            newest = host;
+        }
+    }
+    return newest;
+}
+
+/* Returns the member that gains replicas or a vote, or NULL. */
+static struct host *find_successor(const struct node *leader)
+{
+    const struct membership *now = consensus_membership(leader);
+
+    if (leader->machine.takeover.to != 0) {
+        return members_host_of(leader->machine.takeover.to);
+    }
+    for (uint32_t i = 0; i < now->voter_count && now->voter_old_count > 0;
+         i++) {
+        if (membership_roles(now, now->voters[i]) == ROLE_VOTER) {
+            return members_host_of(now->voters[i]);
+        }
+    }
+    return now->learner_count > 0 ? members_host_of(now->learners[0]) : NULL;
+}
+
+static bool is_moment(enum moment moment)
+{
+    const struct host *leader = members_leader();
+    const struct node *node = leader != NULL ? leader->node : NULL;
+
+    switch (moment) {
+    case MOMENT_NOW:
+        return true;
+    case MOMENT_TAKEOVER:
+        return node != NULL && node->machine.takeover.to != 0;
+    case MOMENT_MOVE:
+        return node != NULL && node->machine.registry.replica_sets.moving > 0;
+    case MOMENT_JOINT:
+        return node != NULL && membership_is_joint(consensus_membership(node));
+    case MOMENT_HANDOVER:
+        return find_leaver() != NULL;
+    case MOMENT_CATCH_UP:
+        return find_newest() != NULL &&
+               find_newest()->start_ms + 1000 > world.now_ms &&
+               find_newest()->node->is_ready;
+    case MOMENTS:
+        break;
+    }
+    unreachable();
+}
+
+static struct host *find_target(enum target target)
+{
+    struct host *leader = members_leader();
+
+    switch (target) {
+    case TARGET_ANY:
+        return members_any(&choices);
+    case TARGET_LEADER:
+        return leader;
+    case TARGET_LEAVER:
+        return find_leaver();
+    case TARGET_SUCCESSOR:
+        return leader != NULL ? find_successor(leader->node) : NULL;
+    case TARGET_NEWEST:
+        return find_newest();
+    case TARGETS:
+        break;
+    }
+    unreachable();
+}
+
+static void count_moments(void)
+{
+    static const struct {
+        enum moment moment;
+        enum tally tally;
+    } counted[] = {{MOMENT_TAKEOVER, TALLY_OF_TAKEOVER_FAULTS},
+                   {MOMENT_MOVE, TALLY_OF_MOVE_FAULTS},
+                   {MOMENT_JOINT, TALLY_OF_JOINT_FAULTS},
+                   {MOMENT_HANDOVER, TALLY_OF_HANDOVER_FAULTS}};
+
+    for (size_t i = 0; i < sizeof(counted) / sizeof(counted[0]); i++) {
+        if (is_moment(counted[i].moment)) {
+            tally(counted[i].tally);
+        }
+    }
+}
+
+/* --- The plan ------------------------------------------------------------- */
+
+static void carry_out(const struct fault *fault)
+{
+#define FUNCTION(name, weight) name,
+    static fault_fn *const functions[FAULT_KINDS] = {FAULT_TABLE(FUNCTION)};
+    struct host *member;
+
+    rng_init(&choices, fault->seed);
+    member = find_target(fault->target);
+    member = member != NULL ? member : members_any(&choices);
+    if (functions[fault->kind] == NULL) {
+        operator_assign(fault, member);
+    } else if (member->node != NULL &&
+               world.now_ms >= member->frozen_until_ms) {
+        trace("fault: %s, %s, %u ms", plan_kind_name(fault->kind), member->name,
+              fault->ms);
+        count_moments();
+        world.current = member;
+        functions[fault->kind](member, fault->ms);
+        members_end_crashed();
+    }
+}
+
+bool faults_are_over(void)
+{
+    return world.now_ms >= world.formed_ms + world.shape.duration_ms;
+}
+
+/* An aimed fault is dropped if too many others wait for their moments. */
+static void await_moment(const struct fault *fault)
+{
+    for (size_t i = 0; i < AWAITED_MAX; i++) {
+        if (awaited[i] == NULL) {
+            awaited[i] = fault;
+            return;
+        }
+    }
+}
+
+/* Each fault looks every 8 ms, so that they hit different steps. */
+static void step_awaited(uint64_t plan_ms)
+{
+    for (size_t i = 0; i < AWAITED_MAX; i++) {
+        const struct fault *fault = awaited[i];
+
+        if (fault == NULL || (plan_ms + fault->seed) % 8 != 0) {
+            continue;
+        }
+        if (plan_ms > fault->at_ms + AWAIT_MS) {
+            awaited[i] = NULL;
+        } else if (is_moment(fault->moment)) {
+            awaited[i] = NULL;
+            carry_out(fault);
+        }
+    }
+}
+
+void faults_step(void)
+{
+    const struct plan *plan = world.plan;
+    const uint64_t plan_ms = world.now_ms - world.formed_ms;
+
+    if (world.formed_ms == 0 || faults_are_over()) {
+        /* The operator may be waiting for a member that is down. */
+        if (plan_ms == world.shape.duration_ms && operator_is_busy()) {
+            faults_repair(NULL);
+        }
+        return;
+    }
+    for (;
+         next_fault < plan->count && plan->faults[next_fault].at_ms <= plan_ms;
+         next_fault++) {
+        const struct fault *fault = &plan->faults[next_fault];
+
+        if (world.is_spared) {
+            continue;
+        }
+        if (fault->moment == MOMENT_NOW) {
+            carry_out(fault);
+        } else {
+            await_moment(fault);
+        }
+    }
+    if (!world.is_spared) {
+        step_awaited(plan_ms);
+    }
+}
+
+void faults_repair(struct host *victim)
+{
+    trace("all faults end");
+    net_repair();
+    for (size_t i = 0; i < HOSTS; i++) {
+        world.hosts[i].frozen_until_ms = 0;
+    }
+    FOREACH_MEMBER_HOST (host) {
+        disk_repair(host->disk);
+        host->pause_ms = 0;
+        host->start_ms = host->node == NULL ? world.now_ms : host->start_ms;
+    }
+    if (victim != NULL) {
+        trace("%s stays down", victim->name);
+        member_crash(victim, 0);
+        victim->start_ms = NEVER;
+    }
+}

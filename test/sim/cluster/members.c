@@ -1,0 +1,311 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Members as `quorate start` runs them, under a service manager that starts
+ * them again whenever they end. */
+#include "base/ensure.h"
+#include "cluster/descriptor.h"
+#include "node/internal.h"
+#include "node/membership/membership.h"
+#include "sim/cluster/oracle/oracle.h"
+#include "sim/cluster/system/system.h"
+
+#include <limits.h>
+#include <signal.h>
+#include <stdarg.h>
+
+enum { EXIT_STILL_NEEDED = 75 };
+
+/* --- Settings ------------------------------------------------------------- */
+
+static void set(struct host *host, const char *name, const char *format, ...)
+    PRINTF_LIKE(3, 4);
+
+static void set(struct host *host, const char *name, const char *format, ...)
+{
+    char value[PATH_MAX];
+    struct buf error;
+    va_list args;
+
+    va_start(args, format);
+    (void)vsnprintf(value, sizeof(value), format, args);
+    va_end(args);
+    buf_init(&error, SETTINGS_ERROR_SIZE_MAX);
+    if (settings_set(&host->settings, SETTINGS_FLAG, bytes_of_string(name),
+                     bytes_of_string(value), &error) != 0) {
+        world_fail("settings", "%.*s", (int)error.size,
+                   (const char *)error.data);
+    }
+    buf_close(&error);
+}
+
+/* A fixed list must have an odd number of voters. */
+static size_t count_first_members(void)
+{
+    const size_t count = world.shape.members;
+
+    return world.shape.is_automatic || count % 2 == 1 ? count : count - 1;
+}
+
+/* The first member of an automatic cluster founds it, and the others join. */
+static void configure_peers(struct host *host)
+{
+    FOREACH_MEMBER_HOST (other) {
+        if (!host->is_initial && other != host) {
+            set(host, "join", "%s=127.0.0.1:9000", other->name);
+        } else if (host->is_initial && !world.shape.is_automatic &&
+                   host_index(other) < count_first_members()) {
+            set(host, "member", "%s=127.0.0.1:9000", other->name);
+        }
+    }
+}
+
+static void configure(struct host *host)
+{
+    static const char *const on_stop[] = {"auto", "keep_size", "stay", "leave"};
+    const struct shape *shape = &world.shape;
+
+    settings_init(&host->settings);
+    set(host, "name", "%s", host->name);
+    set(host, "data_dir", "%s", host->name);
+    set(host, "cookie_file", "cookie");
+    set(host, "listen", "127.0.0.1:9000");
+    set(host, "epmd", "false");
+    set(host, "state_map_size", "16MiB");
+    set(host, "ownership_journal_size", "0");
+    set(host, "election_timeout_ms", "%u", shape->election_ms);
+    set(host, "heartbeat_interval_ms", "%u", shape->election_ms / 5);
+    set(host, "health_window_ms", "3000");
+    if (shape->is_automatic) {
+        set(host, "voters", "%u", shape->voters);
+        set(host, "replace_after_ms", "%u", shape->replace_after_ms);
+        set(host, "replace_well_ms", "500");
+        set(host, "on_stop", "%s", on_stop[shape->on_stop % 4]);
+    }
+    if (shape->zones > 0) {
+        set(host, "zone", "z%zu", host_index(host) % shape->zones);
+    }
+    if (shape->evicts) {
+        set(host, "sleeping_max", "0");
+    }
+    configure_peers(host);
+}
+
+/* --- Starts and ends ------------------------------------------------------ */
+
+static void turn(void *arg)
+{
+    member_turn((struct node *)arg);
+}
+
+static void start(struct host *host)
+{
+    struct buf error;
+    int rv;
+
+    trace("%s starts", host->name);
+    configure(host);
+    buf_init(&error, SETTINGS_ERROR_SIZE_MAX);
+    rv = settings_check(&host->settings, &error);
+    /* Below the setting's minimum, since a run writes so little. */
+    host->settings.snapshot_log_size = world.shape.snapshot_log_size;
+    host->start_ms = world.now_ms;
+    host->dark_until_ms = 0;
+    if (rv != 0 || (host->node = member_new(&host->settings)) == NULL ||
+        member_open(host->node, turn, &error) != 0) {
+        world_fail("refused start", "%s doesn't start: %.*s", host->name,
+                   (int)error.size, (const char *)error.data);
+    }
+    buf_close(&error);
+    host->member_id = host->node->self->id;
+    host->is_initial = membership_descriptor(host->node)->voter_count > 0;
+    oracle_started(host);
+}
+
+static void close_member(struct host *host)
+{
+    struct host *const current = world.current;
+
+    world.current = host;
+    member_close(host->node);
+    world.current = current;
+    disk_release(host->disk);
+    host->node = NULL;
+    host->has_ended = false;
+    host->frozen_until_ms = 0;
+}
+
+static void end(struct host *host)
+{
+    const bool has_crashed = disk_has_crashed(host->disk);
+    const bool rejoins = !has_crashed && host->node->begins_anew;
+
+    host->exit_code = has_crashed ? -1 : host->node->exit_code;
+    if (!has_crashed) {
+        trace("%s exits with %d", host->name, host->exit_code);
+        if (!host->node->is_leaving && !rejoins) {
+            world_fail("exit", "%s exits with %d, although nobody stops it",
+                       host->name, host->exit_code);
+        }
+        if (host->exit_code != 0 && host->exit_code != EXIT_STILL_NEEDED) {
+            world_fail("exit", "%s exits with %d", host->name, host->exit_code);
+        }
+        oracle_exits(host);
+    }
+    tally(has_crashed ? TALLY_OF_CRASHES
+          : rejoins   ? TALLY_OF_REJOINS
+                      : TALLY_OF_EXITS);
+    close_member(host);
+    host->start_ms = world.now_ms + (rejoins ? 0 : host->pause_ms);
+}
+
+void member_crash(struct host *host, uint32_t down_ms)
+{
+    host->pause_ms = down_ms;
+    if (host->node != NULL) {
+        disk_crash(host->disk, 0);
+        end(host);
+    }
+}
+
+/* A second signal would end the member at once. */
+void member_sigterm(struct host *host)
+{
+    if (!host->node->is_leaving) {
+        trace("%s gets SIGTERM", host->name);
+        world.current = host;
+        loop_signal(host->node->loop, SIGTERM);
+        oracle_stopped(host);
+    }
+}
+
+void member_wipe(struct host *host)
+{
+    ensure(host->node == NULL);
+    disk_wipe(host->disk);
+    host->member_id = 0;
+    host->is_initial = false;
+}
+
+void member_put_in_service(struct host *host)
+{
+    ensure(host->node == NULL);
+    host->is_in_service = true;
+    host->start_ms = world.now_ms;
+}
+
+void members_begin(void)
+{
+    ensure(world.shape.members >= 1 && world.shape.members < MEMBER_HOSTS);
+    FOREACH_MEMBER_HOST (host) {
+        member_crash(host, 0);
+        member_wipe(host);
+        host->is_in_service = false;
+        if (host_index(host) < count_first_members()) {
+            host->is_initial = host == world.hosts || !world.shape.is_automatic;
+            member_put_in_service(host);
+        }
+    }
+}
+
+void members_end_crashed(void)
+{
+    FOREACH_MEMBER_HOST (host) {
+        if (host->node != NULL && disk_has_crashed(host->disk)) {
+            end(host);
+        }
+    }
+}
+
+void members_end(void)
+{
+    FOREACH_MEMBER_HOST (host) {
+        if (host->node != NULL) {
+            close_member(host);
+        }
+    }
+}
+
+void members_step(void)
+{
+    FOREACH_MEMBER_HOST (host) {
+        world.current = host;
+        if (host->node == NULL && host->is_in_service &&
+            world.now_ms >= host->start_ms) {
+            start(host);
+        }
+        if (host->node == NULL) {
+            continue;
+        }
+        if (world.now_ms >= host->due_ms &&
+            world.now_ms >= host->frozen_until_ms) {
+            loop_step(host->node->loop);
+        }
+        if (!disk_step(host->disk) || host->has_ended) {
+            end(host);
+        }
+    }
+}
+
+/* --- Who is who ----------------------------------------------------------- */
+
+struct host *members_leader(void)
+{
+    struct host *leader = NULL;
+
+    FOREACH_MEMBER_HOST (host) {
+        if (host->node != NULL && consensus_is_leader(host->node) &&
+            (leader == NULL ||
+             consensus_term(host->node) > consensus_term(leader->node))) {
+            leader = host;
+        }
+    }
+    return leader;
+}
+
+struct host *members_settled_leader(void)
+{
+    struct host *leader = members_leader();
+
+    return leader != NULL && leader->node->is_ready &&
+                   consensus_has_quorum(leader->node) &&
+                   consensus_is_caught_up(leader->node) &&
+                   leader->node->machine.applied_index == oracle_applied_index()
+               ? leader
+               : NULL;
+}
+
+struct host *members_doubtful_leader(void)
+{
+    const struct host *newest = members_leader();
+
+    FOREACH_MEMBER_HOST (host) {
+        if (host->node != NULL && consensus_is_leader(host->node) &&
+            (host != newest || world.now_ms < host->frozen_until_ms)) {
+            return host;
+        }
+    }
+    return NULL;
+}
+
+struct host *members_host_of(uint64_t id)
+{
+    FOREACH_MEMBER_HOST (host) {
+        if (id != 0 && host->member_id == id) {
+            return host;
+        }
+    }
+    return NULL;
+}
+
+/* The only member may be out of service while the operator stops it. */
+struct host *members_any(struct rng *rng)
+{
+    struct host *hosts[MEMBER_HOSTS] = {world.hosts};
+    size_t count = 0;
+
+    FOREACH_MEMBER_HOST (host) {
+        if (host->is_in_service || host->node != NULL) {
+            hosts[count++] = host;
+        }
+    }
+    return hosts[rng_below(rng, count > 0 ? count : 1)];
+}

@@ -1,0 +1,165 @@
+#!/bin/bash
+# SPDX-License-Identifier: Apache-2.0
+# Breaks one rule at a time in copies of its source files, or puts a past bug back, and requires that
+# the simulator reports the expected harm within SEEDS (20000) seeds. `make sim-mutations` runs it.
+#   mutations.sh COMPILER LIBRARIES OBJECTS   the command's first and last words, and the simulator
+#   ONLY="name name"                  only these
+#   STORE_PLANS=n                     stores the plan of each that is found, shrunk in n runs
+#   DRY=1                             only checks that each mutation still applies
+set -euo pipefail
+shopt -u patsub_replacement 2>/dev/null || true
+cd "$(dirname "$0")/../../.."
+. test/lib/mutation_choice.sh
+compiler=${1:-}
+libraries=${2:-}
+objects=${3:-}
+seeds=${SEEDS:-20000}
+copy=$(mktemp -d)
+trap 'rm -rf "$copy"' EXIT
+failed=0
+
+# file, text, its replacement; and so on. Fails if a text is missing.
+mutate() {
+    local mutant source
+
+    rm -f "$copy"/*.c
+    while [ $# -gt 0 ]; do
+        mutant=$copy/${1//\//_}
+        [ -e "$mutant" ] || cp "c_src/$1" "$mutant"
+        source=$(<"$mutant")
+        [[ $source == *"$2"* ]] || return 1
+        printf '%s\n' "${source/"$2"/"$3"}" >"$mutant"
+        shift 3
+    done
+}
+
+# name, seed. The program ends with a comment and the plan, and with the exit code 1.
+store_plan() {
+    # shellcheck disable=SC2086
+    { "$copy/sim" --seed "$2" --shrink "$STORE_PLANS" $pins || true; } |
+        sed -n "s/^# \(.*\) also fails.*/# With the mutation $1, \1 fails./; /^# /,\$p" \
+            >"test/sim/cluster/plans/$1.plan"
+}
+
+# name, a pattern for the rule that must fail, the arguments of mutate. The seeds get `pins`.
+try() {
+    local output verdict
+
+    if [ -n "${ONLY:-}" ] && [[ " $ONLY " != *" $1 "* ]]; then
+        return
+    fi
+    is_chosen "$1" "c_src/$3" 'test/sim/cluster/.*\.[ch]$' || return 0
+    # shellcheck disable=SC2086
+    if ! mutate "${@:3}"; then
+        verdict="FAILED: it changes nothing"
+    elif [ "${DRY:-}" = 1 ]; then
+        verdict="ok, it applies"
+    elif ! $compiler -w -o "$copy/sim" "$copy"/*.c $objects $libraries; then
+        verdict="FAILED: it doesn't compile"
+    elif output=$("$copy/sim" --seeds "$seeds" --until "$2" ${JOBS:+--jobs "$JOBS"} $pins 2>&1); then
+        verdict="FAILED: not found in $seeds seeds"
+    elif [[ $output =~ seed.([0-9]+).fails:.($2)[^$'\n']{0,100} ]]; then
+        verdict="ok, ${BASH_REMATCH[0]}"
+        [ -z "${STORE_PLANS:-}" ] || store_plan "$1" "${BASH_REMATCH[1]}"
+    else
+        verdict="FAILED: something else goes wrong: $output"
+    fi
+    case $verdict in FAILED*) failed=1 ;; esac
+    echo "mutation $1: $verdict"
+}
+
+# --- Locks: the seeds have a fixed list of three members, and many holders for few ids ---
+
+pins='is_automatic=0 members=3 ids=3 holders=8 pause_ms=200 election_ms=200 rf=0 padding=0'
+overlap='broken promise'
+wrong_state='lost write|write after the fence|not linearizable'
+
+try renewing_without_the_read "$overlap" node/locks/holders.c \
+    $'now_ms);\n    request_read(node, request);' 'now_ms); request_at_read(node, request);'
+try renewing_across_terms "$overlap" node/locks/holders.c \
+    $'!consensus_is_leader(node) ||\n        consensus_term(node) != request->renewal_term' false
+try renewing_after_the_deadline "$overlap" registry/lock_deadlines.c \
+    'now_ms >= deadline_of(deadlines, lock, now_ms)' false
+try forwarding_an_expiry "$overlap" \
+    node/locks/expiry.c 'static void propose_expiry(' '
+        #include <stdlib.h>
+        #include <string.h>
+        static void resubmit(struct node *node, void *arg, const struct command_result *result)
+        {
+            if (result == NULL && !node->is_stopping) consensus_submit(node, arg);
+        }
+        static void *copy_of(const void *data, size_t size)
+        {
+            return memcpy(malloc(size), data, size);
+        }
+        static void propose_expiry(' \
+    node/locks/expiry.c 'if (consensus_propose(node, &command, NULL, NULL)' '
+        struct command *kept = copy_of(&command, sizeof(command));
+        kept->id.data = copy_of(command.id.data, command.id.size);
+        if (consensus_propose(node, &command, resubmit, kept)'
+try no_margin_for_clocks "$overlap" registry/lock_deadlines.c 'ttl_ms * 103' 'ttl_ms * 100'
+try clock_predates_a_pause "$overlap" node/locks/expiry.c 'loop_clock_ms()' 'node->now_ms'
+try new_term_keeps_deadlines "$overlap" registry/lock_deadlines.c \
+    'u64_max(lock->renewed_ms, deadlines->since_ms)' 'lock->renewed_ms'
+try deleting_while_locked "$overlap" command/command_sandboxes.c \
+    'sandbox->status == SANDBOX_LOCKED' false
+try adopting_unlocked "$overlap" command/command_backups.c \
+    'return apply_lock_for_nobody(apply, sandbox);' \
+    'registry_sleep_imported(registry, sandbox); return 0;'
+try granting_during_a_restore "$overlap|$wrong_state|restore" \
+    command/command_backups.c 'type != COMMAND_LOCK' true \
+    node/locks/taking.c '!sandboxes_refuse_creation(node, request)' true
+try standby_ignores_its_lag 'early await_unlock' node/locks/waiting.c \
+    'consensus_applied_epoch(node) < api->epoch' false
+
+try answering_before_the_seal "$wrong_state|expiry without a seal" \
+    node/locks/sealing.c '.type = STATE_SEAL,' '.type = STATE_READ, .has_task = true,'
+try omitting_seq "$wrong_state" node/states/replicator/states.c 'api->has_seq ? api->seq : 0' 0
+try accepting_no_seq 'unexpected answer' node/states/replicator/states.c \
+    'if (!request->api.has_seq)' 'if (false)'
+try no_epoch_between_holders "$wrong_state" command/command_locks.c \
+    'lock_option_of(sandbox->options).was_acquired' false
+try repeated_call_gets_a_new_epoch "$wrong_state" node/locks/taking.c '.request = request->id,' ''
+try expiry_leaves_the_seal 'expiry without a seal' node/locks/expiry.c 'expired->is_sealed' true
+
+pins+=' restore=1'
+try final_seal_shares_an_epoch "$wrong_state" node/backups/export.c 'sandbox->epoch + 1' 0
+try first_attempt_outlives_its_term 'effect of a refused write' node/calls/routes.c \
+    'request->forward_term == consensus_term(node)' true
+
+# --- Past bugs: the seeds draw everything ---
+
+pins=
+unhealed='wrong disks|incomplete|health|stuck operator|no progress'
+lost="$wrong_state|unexpected answer"
+
+try replay_deletes_a_taken_over_state "$unhealed|$lost|gate" \
+    node/states/disk/deletion.c $'if (node->is_ready) {\n        return states_delete' \
+    'if (true) { return states_delete' \
+    node/states/repair/catch_up.c 'own->replica_set > wanted.replica_set' false
+try promise_blocks_a_repair "$unhealed" node/states/repair/catch_up.c \
+    'refuses_repair(done->record, check->wanted)' false
+try lag_told_before_the_log 'gate passes too early' node/states/repair/catch_up.c \
+    $'if (node->is_ready) {\n        lags_tell(node);' 'if (true) { lags_tell(node);'
+try ended_link_keeps_its_member 'signal|assertion|exit code' \
+    node/membership/directory.c 'links_pointing_to(node, member);' \
+    'links_find(node, member->name); own = own != NULL && own->member == member ? own : NULL;' \
+    node/membership/directory.c 'ensure(links_pointing_to(node, member) == NULL);' ''
+try crashed_successor_ends_a_handover 'leaver takes a state along' node/shutdown.c \
+    '(member->is_up || member->changed_ms >= since_ms)' \
+    '!member->is_up && (member->flags & MEMBER_STOPPING) == 0 && member->changed_ms >= since_ms'
+try own_late_move_overwrites "$lost|wrong disks|gate" node/states/replicator/replica.c \
+    'is_outdated_move(node, &request)' '(from != node->self->id && is_outdated_move(node, &request))'
+try waiting_member_shows_an_index "assertion|$unhealed" \
+    node/membership/hello.c 'descriptor.directory.index = 0;' '' \
+    node/membership/directory.c 'add_missing(node, &node->machine.directory);' ''
+try index_before_the_entries "$unhealed" \
+    node/membership/directory.c $'index. */\n    copy_to_descriptor(node);' 'index. */'
+try refused_write_back_never_counts "$unhealed" state/coordinator.c \
+    '(has_written_back(operation, answer))' '(false)'
+try no_second_pass 'wrong disks' node/states/repair/catch_up.c \
+    'up->again_ms = up->settled_ms;' ''
+try removal_needs_a_lost_voter "$unhealed" node/membership/member_change.c \
+    'answered > others / 2' true
+try removal_counts_a_lost_replica "$unhealed" node/membership/replicas.c 'change->began_ms' 0
+exit "$failed"

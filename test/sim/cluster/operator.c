@@ -1,0 +1,282 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * An operator who changes the members as docs/operations/members.md says, one
+ * task at a time, while the faults continue. A disk is discarded as soon as
+ * `quorate wait --for replicas` passes, so a gate that opens too early loses
+ * states.
+ *
+ * The operator acts by calls and signals. It looks into a member only to learn
+ * the membership, and to keep its own faults within a minority. */
+#include "etf/term.h"
+#include "node/consensus/consensus.h"
+#include "sim/cluster/world.h"
+
+enum { PATIENCE_MS = 6000, PAUSE_MS = 200, GATE_MS = 12000, TEXT_SIZE = 128 };
+
+typedef void task_fn(struct host *host);
+
+static const struct fault *assigned;
+static struct host *assigned_host;
+
+struct caller *operator_ask(struct host *member, const char *function,
+                            const char *arguments)
+{
+    struct caller *caller = caller_of(OPERATOR);
+
+    caller->member = member;
+    caller_ask(caller, PATIENCE_MS, function, "%s", arguments);
+    while (caller->is_waiting) {
+        world_tick();
+    }
+    return caller;
+}
+
+/* Precedes each repetition, and so limits all waiting. */
+static void pause_for(const char *what)
+{
+    if (world.now_ms > world.formed_ms + world.shape.duration_ms + HEALING_MS) {
+        world_fail("stuck operator", "%s waits in vain for %s; last answer: %s",
+                   plan_kind_name(assigned->kind), what,
+                   caller_of(OPERATOR)->text.data);
+    }
+    world_pass(PAUSE_MS);
+}
+
+/* --- What the operator knows ---------------------------------------------- */
+
+/* The conditions are those of cli/commands/wait.c. */
+static bool are_replicas_complete(void)
+{
+    const struct bytes status =
+        buf_bytes(&operator_ask(NULL, "quorate:status",
+                                "[#{consistency => linearizable}]")
+                       ->answer);
+
+    return term_get_bool(status, "quorum") &&
+           term_get_u64(status, "applied_index") >=
+               term_get_u64(status, "commit_index") &&
+           term_get_u64(status, "failed_disks") == 0 &&
+           term_get_u64(status, "states_complete") >=
+               term_get_u64(status, "states");
+}
+
+/* Returns NULL while the membership is unknown or changing. */
+static const struct membership *settled_membership(void)
+{
+    const struct host *leader = members_settled_leader();
+
+    return leader != NULL && consensus_is_membership_committed(leader->node) &&
+                   !membership_is_joint(consensus_membership(leader->node))
+               ? consensus_membership(leader->node)
+               : NULL;
+}
+
+static const struct membership *await_membership(void)
+{
+    while (settled_membership() == NULL) {
+        pause_for("a leader");
+    }
+    return settled_membership();
+}
+
+static bool is_voter(uint64_t id)
+{
+    return (membership_roles(await_membership(), id) & ROLE_VOTER) != 0;
+}
+
+/* The guarantees cover the loss of a minority. So no other voter may have lost
+ * its disk, or be about to hand over to this one. */
+static bool is_within_minority(const struct host *host)
+{
+    const struct membership *now = settled_membership();
+
+    FOREACH_MEMBER_HOST (other) {
+        if (other->node != NULL && other->node->is_leaving) {
+            return false;
+        }
+    }
+    for (uint32_t i = 0; now != NULL && i < now->voter_count; i++) {
+        if (members_host_of(now->voters[i]) == NULL) {
+            return false;
+        }
+    }
+    return now != NULL &&
+           ((membership_roles(now, host->member_id) & ROLE_VOTER) == 0 ||
+            (now->voter_count >= 3 && world.shape.rf != 1 &&
+             world.shape.rf != 2));
+}
+
+static bool may_discard(const struct host *host)
+{
+    return is_within_minority(host) && are_replicas_complete() &&
+           is_within_minority(host);
+}
+
+/* --- Steps ---------------------------------------------------------------- */
+
+static void discard(struct host *host)
+{
+    trace("the disk of %s is discarded", host->name);
+    member_wipe(host);
+    tally(TALLY_OF_DISCARDS);
+}
+
+/* Returns NULL if all hosts are in use. */
+static struct host *start_new_member(void)
+{
+    FOREACH_MEMBER_HOST (host) {
+        if (!host->is_in_service && host->member_id == 0) {
+            member_put_in_service(host);
+            return host;
+        }
+    }
+    return NULL;
+}
+
+static void stop(struct host *host)
+{
+    host->is_in_service = false;
+    while (host->node != NULL) {
+        if (world.now_ms >= host->frozen_until_ms) {
+            member_sigterm(host);
+        }
+        pause_for("an exit");
+    }
+}
+
+/* An automatic cluster may still need the member, which is then started again.
+ * It also replaces a voter only by a member that runs. */
+static void retire(struct host *host)
+{
+    uint64_t until_ms;
+
+    stop(host);
+    until_ms = world.shape.is_automatic ? world.now_ms + GATE_MS : NEVER;
+    while (!may_discard(host) || is_voter(host->member_id)) {
+        if (world.now_ms > until_ms) {
+            member_put_in_service(host);
+            return;
+        }
+        pause_for("complete replicas");
+    }
+    discard(host);
+}
+
+static void add_voter(struct host *host)
+{
+    char text[TEXT_SIZE];
+
+    (void)snprintf(text, sizeof(text),
+                   "[%s, #{address => \"127.0.0.1:9000\", timeout => 5000}]",
+                   host->name);
+    while (!is_voter(host->member_id)) {
+        (void)operator_ask(NULL, "quorum_manager:add_member", text);
+        pause_for("the addition");
+    }
+    tally(TALLY_OF_ADDITIONS);
+}
+
+/* An automatic cluster may refuse for as long as it has no successor. */
+static bool remove_voter(const struct host *host, uint64_t id)
+{
+    char text[TEXT_SIZE];
+
+    (void)snprintf(text, sizeof(text), "[%s, #{timeout => 5000}]", host->name);
+    for (size_t attempts = 0; is_voter(id); attempts++) {
+        if (world.shape.is_automatic && attempts == 3) {
+            return false;
+        }
+        (void)operator_ask(NULL, "quorum_manager:remove_member", text);
+        pause_for("the removal");
+    }
+    tally(TALLY_OF_REMOVALS);
+    return true;
+}
+
+/* --- Tasks ---------------------------------------------------------------- */
+
+static void add_member(struct host *host)
+{
+    if (world.shape.is_automatic) {
+        (void)start_new_member();
+    } else if (await_membership()->voter_count < MEMBERSHIP_VOTERS_MAX &&
+               (host = start_new_member()) != NULL) {
+        add_voter(host);
+    }
+}
+
+static void remove_member(struct host *host)
+{
+    if (await_membership()->voter_count > 1 && is_voter(host->member_id) &&
+        remove_voter(host, host->member_id)) {
+        retire(host);
+    }
+}
+
+static void replace_member(struct host *host)
+{
+    add_member(NULL);
+    if (world.shape.is_automatic) {
+        world_pass(assigned->ms);
+        retire(host);
+    } else {
+        remove_member(host);
+    }
+}
+
+/* The member starts again under its name, on an empty disk. */
+static void lose_disk(struct host *host)
+{
+    uint64_t id;
+
+    if (!may_discard(host)) {
+        return;
+    }
+    id = host->member_id;
+    member_crash(host, assigned->ms);
+    discard(host);
+    if (!world.shape.is_automatic) {
+        (void)remove_voter(host, id);
+        add_voter(host);
+    }
+}
+
+static void transfer(struct host *host)
+{
+    char text[TEXT_SIZE];
+
+    (void)snprintf(text, sizeof(text), "[%s]", host->name);
+    (void)operator_ask(NULL, "quorum_manager:transfer_leadership", text);
+}
+
+static void restore(struct host *host)
+{
+    (void)host;
+    restore_into_new_cluster();
+}
+
+void operator_assign(const struct fault *task, struct host *host)
+{
+    if (assigned == NULL) {
+        assigned = task;
+        assigned_host = host;
+    }
+}
+
+bool operator_is_busy(void)
+{
+    return assigned != NULL;
+}
+
+void operator_work(void)
+{
+#define FUNCTION(name, weight) [FAULT_##name] = name,
+    static task_fn *const functions[FAULT_KINDS] = {TASK_TABLE(FUNCTION)};
+
+    if (assigned != NULL) {
+        trace("task: %s, %s", plan_kind_name(assigned->kind),
+              assigned_host->name);
+        functions[assigned->kind](assigned_host);
+        trace("the task is done");
+        assigned = NULL;
+    }
+}

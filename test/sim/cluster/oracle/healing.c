@@ -1,0 +1,267 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * After the faults, the cluster must repair itself within HEALING_MS:
+ *
+ *   voters ──> replicas, as reported ──> health ──> the disks ──> rest
+ *
+ * Each second the checks are repeated in this order, until all pass at once. */
+#include "base/ensure.h"
+#include "etf/term.h"
+#include "node/consensus/consensus.h"
+#include "node/states/states.h"
+#include "registry/replica_sets.h"
+#include "sim/cluster/oracle/oracle.h"
+#include "sim/cluster/system/system.h"
+
+#include <inttypes.h>
+
+enum {
+    CHECK_MS = 1000,
+    /* A second's heartbeats with their answers at the shortest interval, and as
+     * many other frames. */
+    IDLE_FRAMES_MAX = 100,
+    TEXT_SIZE = 128,
+};
+
+struct fault_left {
+    const char *rule; /* NULL: there is none */
+    const char *text;
+};
+
+static bool is_running(uint64_t id)
+{
+    const struct host *host = members_host_of(id);
+
+    return host != NULL && host->node != NULL && !host->node->is_leaving;
+}
+
+static bool are_majority(const uint64_t *ids, size_t count)
+{
+    size_t running = 0;
+
+    for (size_t i = 0; i < count; i++) {
+        running += is_running(ids[i]);
+    }
+    return count == 0 || running > count / 2;
+}
+
+/* An evicted state needs the majority of its set, whichever that is. */
+static bool has_replica_majority(const struct registry *registry, size_t id)
+{
+    const struct replica_sets *sets = &registry->replica_sets;
+    struct replica_set set;
+
+    if (registry_find_replica_set(registry, bytes_of_string(id_name(id)),
+                                  &set)) {
+        return are_majority(set.replicas, set.count);
+    }
+    for (uint32_t i = 0; i < sets->count; i++) {
+        if (!are_majority(sets->sets[i].members, sets->sets[i].count)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+bool healing_has_majorities(size_t id)
+{
+    bool has_voter = false;
+
+    FOREACH_MEMBER_HOST (host) {
+        const struct membership *now;
+
+        if (host->node == NULL) {
+            continue;
+        }
+        now = consensus_membership(host->node);
+        if (!are_majority(now->voters, now->voter_count) ||
+            !are_majority(now->voters_old, now->voter_old_count) ||
+            !has_replica_majority(&host->node->machine.registry, id)) {
+            return false;
+        }
+        has_voter |= now->voter_count > 0;
+    }
+    return has_voter;
+}
+
+/* --- Voters --------------------------------------------------------------- */
+
+static uint32_t count_in_service(void)
+{
+    uint32_t count = 0;
+
+    FOREACH_MEMBER_HOST (host) {
+        count += host->is_in_service;
+    }
+    return count;
+}
+
+/* An automatic cluster grows from one odd number to the next. */
+static uint32_t fewest_voters(void)
+{
+    const uint32_t possible = (count_in_service() - 1) | 1;
+
+    if (!world.shape.is_automatic) {
+        return 1;
+    }
+    return (uint32_t)size_min(world.shape.voters, possible > count_in_service()
+                                                      ? possible - 2
+                                                      : possible);
+}
+
+const char *healing_find_missing_voter(void)
+{
+    const struct host *leader = members_settled_leader();
+    const struct membership *now;
+
+    if (leader == NULL) {
+        return "there is no leader with a majority";
+    }
+    now = consensus_membership(leader->node);
+    if (!consensus_is_membership_committed(leader->node) ||
+        membership_is_joint(now)) {
+        return "the membership is changing";
+    }
+    for (uint32_t i = 0; i < now->voter_count; i++) {
+        if (!is_running(now->voters[i])) {
+            return "a voter is gone";
+        }
+    }
+    if (leader->node->machine.version < COMMAND_VERSION_MAX) {
+        return "the cluster version hasn't risen";
+    }
+    return now->voter_count < fewest_voters() ? "there are too few voters"
+                                              : NULL;
+}
+
+/* --- Health --------------------------------------------------------------- */
+
+/* Only the simplest case: one voter fits into each of three zones. */
+static bool can_spread(uint32_t voters)
+{
+    unsigned zones = 0;
+
+    FOREACH_MEMBER_HOST (host) {
+        zones |= host->is_in_service ? 1U << host_index(host) % 3 : 0;
+    }
+    return world.shape.is_automatic && world.shape.zones == 3 && zones == 7 &&
+           voters == 3 && world.shape.rf != 1 && world.shape.rf != 2;
+}
+
+/* These findings are true of the plan's shape, or of the recent past. */
+static bool is_exempt(struct bytes finding, uint32_t voters)
+{
+    /* It counts the elections of the last 15 minutes. */
+    if (bytes_is(finding, "leader_changes")) {
+        return true;
+    }
+    if (bytes_is(finding, "no_failure_tolerance")) {
+        return voters < 3;
+    }
+    if (bytes_is(finding, "few_voters")) {
+        return voters < world.shape.voters;
+    }
+    return bytes_is(finding, "zone_has_majority") && !can_spread(voters);
+}
+
+static struct fault_left find_finding(struct host *leader)
+{
+    static char rule[TEXT_SIZE];
+    const uint32_t voters = consensus_membership(leader->node)->voter_count;
+    const struct caller *caller =
+        operator_ask(leader, "health_checker:perform_health_check", "[]");
+    const struct bytes report = buf_bytes(&caller->answer);
+    const char *text = (const char *)caller->text.data;
+
+    if (!term_has(report, "findings")) {
+        return (struct fault_left){"no health report", text};
+    }
+    TERM_FOREACH (finding, term_get(report, "findings")) {
+        const struct bytes name = term_text(term_get(finding, "name"));
+
+        if (!is_exempt(name, voters)) {
+            (void)snprintf(rule, sizeof(rule), "health: %.*s", (int)name.size,
+                           (const char *)name.data);
+            return (struct fault_left){rule, text};
+        }
+    }
+    return (struct fault_left){NULL, NULL};
+}
+
+/* --- All of it ------------------------------------------------------------ */
+
+static struct fault_left find_open_work(void)
+{
+    const char *voter = healing_find_missing_voter();
+    const struct node *node;
+    struct replica_sets_report report;
+
+    if (voter != NULL) {
+        return (struct fault_left){"incomplete voters", voter};
+    }
+    node = members_settled_leader()->node;
+    report = replica_sets_report(node, 0);
+    if (report.complete < report.states || node->machine.takeover.to != 0) {
+        return (struct fault_left){"incomplete replicas",
+                                   report.unreachable > 0 ? "unreachable"
+                                   : report.moving > 0    ? "moving"
+                                                          : "waiting"};
+    }
+    return (struct fault_left){NULL, NULL};
+}
+
+/* A quiet second: nothing is written to the log, and little is sent. */
+static struct fault_left find_unrest(void)
+{
+    static char text[TEXT_SIZE];
+    const uint64_t links = count_in_service() * (count_in_service() - 1) / 2;
+    const uint64_t index = oracle_applied_index();
+    const uint64_t frames = net_frame_count();
+
+    world_pass(CHECK_MS);
+    (void)snprintf(text, sizeof(text),
+                   "%" PRIu64 " entries, %" PRIu64 " frames",
+                   oracle_applied_index() - index, net_frame_count() - frames);
+    return oracle_applied_index() != index ||
+                   net_frame_count() - frames > links * IDLE_FRAMES_MAX
+               ? (struct fault_left){"unrest", text}
+               : (struct fault_left){NULL, NULL};
+}
+
+static struct fault_left find_fault(void)
+{
+    struct fault_left left = find_unrest();
+    const struct fault_left work = find_open_work();
+
+    left = work.rule != NULL ? work : left;
+    if (left.rule == NULL) {
+        left = find_finding(members_settled_leader());
+    }
+    if (left.rule == NULL) {
+        left = find_open_work(); /* time has passed */
+    }
+    if (left.rule == NULL) {
+        left.text = replicas_find_fault(members_settled_leader()->node);
+        left.rule = left.text != NULL ? "wrong disks" : NULL;
+    }
+    return left;
+}
+
+void healing_await(void)
+{
+    const uint64_t until_ms = world.now_ms + HEALING_MS;
+    struct fault_left left;
+
+    while ((left = find_fault()).rule != NULL) {
+        trace("not healed: %s: %.300s", left.rule, left.text);
+        if (world.now_ms > until_ms) {
+            world_fail(left.rule, "%d s after the faults: %s",
+                       HEALING_MS / 1000, left.text);
+        }
+    }
+    trace("the cluster has healed");
+    FOREACH_MEMBER_HOST (host) {
+        if (host->node != NULL) {
+            oracle_compare_machine(host);
+        }
+    }
+}

@@ -1,0 +1,219 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Judges the states by the answers that callers get. */
+#include "base/ensure.h"
+#include "sim/cluster/oracle/oracle.h"
+#include "sim/linear.h"
+
+#include <inttypes.h>
+
+enum { ACCESSES_MAX = 32768 };
+
+static struct access accesses[ACCESSES_MAX];
+static size_t access_count;
+static const struct access *latest[IDS_MAX];
+static uint64_t moments;
+static uint64_t restored_moment; /* the last one of a restore */
+
+#define FOREACH_ACCESS(each) \
+    for (struct access *each = accesses; each < accesses + access_count; each++)
+#define FOREACH_ACCESS_OF(each, id)                            \
+    for (const struct access *each = latest[id]; each != NULL; \
+         each = each->earlier)
+
+struct access *history_begin(enum access_kind kind, size_t id)
+{
+    struct access *access = &accesses[access_count++];
+
+    ensure(access_count <= ACCESSES_MAX);
+    *access = (struct access){.number = access_count,
+                              .kind = kind,
+                              .id = id,
+                              .begin = ++moments,
+                              .end = UINT64_MAX,
+                              .earlier = latest[id]};
+    latest[id] = access;
+    return access;
+}
+
+uint64_t history_moment(void)
+{
+    return moments;
+}
+
+void history_end_restore(void)
+{
+    restored_moment = moments;
+}
+
+/* During a restore, a read finds only what was imported so far. */
+void history_end(struct access *access, enum access_outcome outcome)
+{
+    if (access->kind == ACCESS_READ && access->found == 0 &&
+        (world.is_restoring || access->begin <= restored_moment)) {
+        outcome = ACCESS_UNKNOWN;
+    }
+    access->outcome = outcome;
+    access->end = outcome == ACCESS_UNKNOWN ? UINT64_MAX : ++moments;
+}
+
+static bool is_done(const struct access *access, enum access_kind kind)
+{
+    return access->kind == kind && access->outcome == ACCESS_DONE;
+}
+
+static bool has_seen(const struct access *access)
+{
+    return is_done(access, ACCESS_READ) || is_done(access, ACCESS_ACQUIRE);
+}
+
+/* Returns the write whose value a reader or a holder has found, or NULL. */
+static const struct access *source_of(const struct access *reader)
+{
+    return reader->found == 0 ? NULL : &accesses[reader->found - 1];
+}
+
+/* The epoch of a write without an epoch is known only from its answer. */
+static bool is_older(const struct access *a, const struct access *b)
+{
+    if (a->is_unowned != b->is_unowned) {
+        return a->is_unowned;
+    }
+    return a->epoch != 0 && b->epoch != 0 &&
+           (a->epoch != b->epoch ? a->epoch < b->epoch : a->seq < b->seq);
+}
+
+const struct access *history_newest_write(size_t id, uint64_t moment)
+{
+    const struct access *newest = NULL;
+
+    FOREACH_ACCESS_OF (each, id) {
+        if (is_done(each, ACCESS_WRITE) && each->end <= moment &&
+            (newest == NULL || is_older(newest, each))) {
+            newest = each;
+        }
+    }
+    return newest;
+}
+
+bool history_covers(uint64_t number, const struct access *write)
+{
+    return number != 0 && number <= access_count &&
+           accesses[number - 1].id == write->id &&
+           !is_older(&accesses[number - 1], write);
+}
+
+/* Returns the latest end of a deletion that the reader may have seen. */
+static uint64_t last_deletion(const struct access *reader)
+{
+    uint64_t end = 0;
+
+    FOREACH_ACCESS_OF (each, reader->id) {
+        if (each->kind == ACCESS_DELETE && each->outcome != ACCESS_REFUSED &&
+            each->begin < reader->end && each->end > end) {
+            end = each->end;
+        }
+    }
+    return end;
+}
+
+/* A lagging member may acknowledge a write even after the deletion, so the
+ * write's acquisition is compared with it. */
+static void require_write(const struct access *reader,
+                          const struct access *write, uint64_t deleted)
+{
+    const struct access *source = source_of(reader);
+
+    if (write != NULL && (source != NULL ? is_older(source, write)
+                                         : deleted <= write->granted)) {
+        world_fail("lost write",
+                   "a %s of '%s' finds %" PRIu64 ", and misses %" PRIu64,
+                   reader->kind == ACCESS_READ ? "reader" : "holder",
+                   id_name(reader->id), reader->found, write->number);
+    }
+}
+
+static void check_against(const struct access *reader,
+                          const struct access *other, uint64_t deleted)
+{
+    const struct access *source = source_of(reader);
+    bool is_former = reader->kind == ACCESS_ACQUIRE &&
+                     (other->is_unowned || other->epoch < reader->epoch);
+
+    if (is_done(other, ACCESS_WRITE) &&
+        (other->end < reader->begin || is_former)) {
+        require_write(reader, other, deleted);
+    }
+    if (!has_seen(other) || other->end > reader->begin) {
+        return;
+    }
+    require_write(reader, source_of(other), deleted);
+    if (other->kind == ACCESS_ACQUIRE && source != NULL &&
+        source != source_of(other) &&
+        (source->is_unowned || source->epoch < other->epoch)) {
+        world_fail("write after the fence",
+                   "%" PRIu64 " changes '%s' after the acquisition of epoch "
+                   "%" PRIu64,
+                   source->number, id_name(reader->id), other->epoch);
+    }
+}
+
+static void check_reader(const struct access *reader)
+{
+    const struct access *source =
+        reader->found <= access_count ? source_of(reader) : reader;
+    const uint64_t deleted = last_deletion(reader);
+
+    if (source != NULL &&
+        (source->kind != ACCESS_WRITE || source->id != reader->id ||
+         source->outcome == ACCESS_REFUSED)) {
+        world_fail("effect of a refused write",
+                   "'%s' has %" PRIu64 ", which was refused or never sent",
+                   id_name(reader->id), reader->found);
+    }
+    FOREACH_ACCESS_OF (other, reader->id) {
+        check_against(reader, other, deleted);
+    }
+}
+
+/* A write in doubt that nobody has seen is left out, which shortens the search.
+ */
+static void check_linearizable(void)
+{
+    static struct linear_call calls[ACCESSES_MAX];
+    static bool is_seen[ACCESSES_MAX + 1];
+    size_t count = 0;
+    size_t stuck = 0;
+
+    FOREACH_ACCESS (each) {
+        is_seen[each->found] = true;
+    }
+    FOREACH_ACCESS (each) {
+        bool is_write = each->kind == ACCESS_WRITE;
+
+        if (id_use(each->id) != ID_DELETED &&
+            (each->outcome == ACCESS_DONE || is_seen[each->number])) {
+            calls[count++] = (struct linear_call){
+                .kind = is_write ? LINEAR_WRITE : LINEAR_READ,
+                .reg = each->id,
+                .value = is_write ? each->number : each->found,
+                .is_unknown = each->outcome == ACCESS_UNKNOWN,
+                .begin = each->begin,
+                .end = each->end};
+        }
+    }
+    if (linear_check(calls, count, &stuck) != LINEAR_RIGHT) {
+        world_fail("not linearizable",
+                   "the history of '%s' is not linearizable at %" PRIu64,
+                   id_name(calls[stuck].reg), calls[stuck].value);
+    }
+}
+
+void history_check(void)
+{
+    FOREACH_ACCESS (each) {
+        if (has_seen(each)) {
+            check_reader(each);
+        }
+    }
+    check_linearizable();
+}

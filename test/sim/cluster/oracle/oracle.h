@@ -1,0 +1,100 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * What must hold, by docs/guarantees.md. An exemption names the exception of
+ * the manual that allows it.
+ *
+ *   watch.c      follows the members, and compares their machines
+ *   promises.c   the times that holders of locks were promised
+ *   history.c    the states that callers have seen
+ *   replicas.c   the states that the disks have
+ *   healing.c    what must be repaired after the faults */
+#ifndef QUORATE_TEST_SIM_CLUSTER_ORACLE_ORACLE_H
+#define QUORATE_TEST_SIM_CLUSTER_ORACLE_ORACLE_H
+
+#include "sim/cluster/world.h"
+
+/* --- watch.c -------------------------------------------------------------- */
+
+void oracle_started(struct host *host);
+void oracle_watch(struct host *host); /* after each turn */
+void oracle_logged(const struct host *host, const char *event);
+void oracle_stopped(const struct host *host); /* by SIGTERM */
+void oracle_exits(const struct host *host);   /* before it is closed */
+/* Returns the highest index that any member has applied. */
+uint64_t oracle_applied_index(void);
+/* Returns whether the member has ever got a snapshot from a leader. */
+bool oracle_has_installed(const struct host *host);
+/* Another cluster follows. Returns the greatest epoch so far. */
+uint64_t oracle_end_cluster(void);
+void oracle_compare_machine(struct host *host);
+
+/* --- promises.c ----------------------------------------------------------- */
+
+/* A holder may rely on its lock until this true time. */
+void promises_add(size_t id, uint64_t epoch, uint64_t until_ms);
+void promises_release_sent(size_t id, uint64_t epoch);
+/* Returns the last epoch that has ended without a release; 0: none. */
+uint64_t promises_last_expired(size_t id);
+void promises_awaited(size_t id, uint64_t epoch);
+/* This member is the first to have applied its last entry. */
+void promises_watch(const struct node *node);
+void promises_end_cluster(void);
+
+/* --- history.c ------------------------------------------------------------ */
+
+enum access_kind { ACCESS_READ, ACCESS_ACQUIRE, ACCESS_WRITE, ACCESS_DELETE };
+enum access_outcome { ACCESS_UNKNOWN, ACCESS_DONE, ACCESS_REFUSED };
+
+/* A call that reads or changes a state. Its number is the value that it writes,
+ * and 0 stands for no state. */
+struct access {
+    uint64_t number;
+    enum access_kind kind;
+    size_t id;
+    enum access_outcome outcome;
+    bool is_unowned;  /* a write without an epoch */
+    uint64_t epoch;   /* 0: not known */
+    uint64_t granted; /* of a write: the beginning of its acquisition */
+    uint64_t seq;
+    uint64_t found;
+    uint64_t begin; /* in the order of all beginnings and ends */
+    uint64_t end;
+    const struct access *earlier; /* of the same id */
+};
+
+struct access *history_begin(enum access_kind kind, size_t id);
+void history_end(struct access *access, enum access_outcome outcome);
+uint64_t history_moment(void);
+void history_end_restore(void);
+/* Returns the newest write that was acknowledged until a moment, or NULL. */
+const struct access *history_newest_write(size_t id, uint64_t moment);
+/* Returns whether the state with this number is that of the write, or newer. */
+bool history_covers(uint64_t number, const struct access *write);
+void history_check(void);
+
+/* --- replicas.c: `node` has the newest log, and texts last until the next call
+ */
+
+void replicas_trace(void); /* all records */
+void replicas_watch(const struct node *node);
+/* Returns what a replica lacks of the writes up to a moment, or NULL. States
+ * that have moved since its start are left out. */
+const char *replicas_find_stale(const struct node *node,
+                                const struct host *host, uint64_t moment);
+/* Returns what any member's disk lacks or has too much of, or NULL. */
+const char *replicas_find_fault(const struct node *node);
+/* Returns a state that can't do without this member's disk, or NULL. */
+const char *replicas_find_dependent(const struct node *node,
+                                    const struct host *leaver);
+
+/* --- healing.c ------------------------------------------------------------ */
+
+/* Returns why the voters are incomplete, or NULL. */
+const char *healing_find_missing_voter(void);
+/* Returns whether the members that run are a majority of the voters, by each of
+ * their logs, and of this state's replicas. */
+bool healing_has_majorities(size_t id);
+/* Requires that everything is repaired within the bound, without a call that
+ * would repair a state. */
+void healing_await(void);
+
+#endif

@@ -1,0 +1,341 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Reads the states from the disks, since a member's report may be wrong. Only
+ * what is flushed counts: it is copied, and opened as after a power cut. */
+#include "base/ensure.h"
+#include "node/consensus/consensus.h"
+#include "registry/evicted.h"
+#include "registry/replica_sets.h"
+#include "sim/cluster/oracle/oracle.h"
+#include "sim/cluster/system/system.h"
+#include "store/state/state_db_read.h"
+#include "store/state/state_writer.h"
+
+#include <inttypes.h>
+#include <stdarg.h>
+#include <string.h>
+#include <sys/stat.h>
+
+enum { VALUE_SIZE_MAX = 1024 * 1024, TEXT_SIZE = 512 };
+
+struct stored {
+    uint64_t number; /* of the write; 0: there is no value */
+    struct state_replica record;
+};
+
+/* A disk is read when it is first needed. */
+struct view {
+    bool is_read[MEMBER_HOSTS];
+    struct stored stored[MEMBER_HOSTS][IDS_MAX];
+};
+
+static uint64_t moved_ms[IDS_MAX]; /* when a move was last open in the log */
+
+static const char *say(const char *format, ...) PRINTF_LIKE(1, 2);
+
+static const char *say(const char *format, ...)
+{
+    static char text[TEXT_SIZE];
+    va_list args;
+
+    va_start(args, format);
+    (void)vsnprintf(text, sizeof(text), format, args);
+    va_end(args);
+    return text;
+}
+
+/* --- Disks ---------------------------------------------------------------- */
+
+static void read_disk(const struct host *host, struct stored stored[IDS_MAX])
+{
+    static const char dir[] = "observed";
+    static struct state_writer writer;
+    struct host *const current = world.current;
+    struct buf value;
+    int rv;
+
+    world.current = &world.observer;
+    ensure(mkdir(dir, 0700) == 0);
+    disk_copy_flushed(host->disk, "state.mdb", dir);
+    disk_copy_flushed(host->disk, "state.journal", dir);
+    buf_init(&value, VALUE_SIZE_MAX);
+    writer = (struct state_writer){.failure = 0};
+    rv = state_writer_open(&writer, dir, host->settings.state_map_size, &value);
+    rv = rv != 0 ? rv : state_writer_settle(&writer);
+    for (size_t id = 0; rv == 0 && id < world.shape.ids; id++) {
+        stored[id] = (struct stored){.number = 0};
+        buf_clear(&value);
+        rv = state_txn_get(&writer.env, bytes_of_string(id_name(id)),
+                           &stored[id].record, &value);
+        if (rv == 0 && value.size > 0) {
+            stored[id].number = holders_number_of(buf_bytes(&value));
+        }
+    }
+    if (rv != 0) {
+        world_fail("unreadable disk", "that of %s has the error %d", host->name,
+                   rv);
+    }
+    state_writer_close(&writer);
+    buf_close(&value);
+    disk_remove_tree(dir);
+    world.current = current;
+}
+
+static const struct stored *stored_at(struct view *view,
+                                      const struct host *host, size_t id)
+{
+    const size_t index = host_index(host);
+
+    if (!view->is_read[index]) {
+        view->is_read[index] = true;
+        read_disk(host, view->stored[index]);
+    }
+    return &view->stored[index][id];
+}
+
+void replicas_trace(void)
+{
+    struct view view = {.is_read = {false}};
+
+    FOREACH_MEMBER_HOST (host) {
+        for (size_t id = 0; id < world.shape.ids && host->member_id != 0 &&
+                            !disk_has_crashed(host->disk);
+             id++) {
+            const struct stored *stored = stored_at(&view, host, id);
+            const struct state_replica *record = &stored->record;
+
+            if (!state_replica_is_empty(record)) {
+                trace("disk: %s has write %" PRIu64 " of '%s' as {%" PRIu64
+                      ",%" PRIu64 "}, promise %" PRIu64 ", set %" PRIu64,
+                      host->name, stored->number, id_name(id),
+                      record->stamp.version.epoch, record->stamp.version.seq,
+                      record->promised, record->replica_set);
+            }
+        }
+    }
+}
+
+/* --- The log -------------------------------------------------------------- */
+
+static bool find_set(const struct node *node, size_t id,
+                     struct replica_set *ret_set)
+{
+    return registry_find_replica_set(&node->machine.registry,
+                                     bytes_of_string(id_name(id)), ret_set);
+}
+
+static void put_names(struct buf *text, const uint64_t *ids, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        const struct host *host = members_host_of(ids[i]);
+
+        buf_printf(text, " %s", host != NULL ? host->name : "(lost)");
+    }
+}
+
+static void trace_set(const struct node *node, size_t id)
+{
+    static char shown[IDS_MAX][TEXT_SIZE];
+    struct replica_set set;
+    struct buf text;
+
+    buf_init(&text, TEXT_SIZE);
+    if (find_set(node, id, &set)) {
+        buf_printf(&text, "is on");
+        put_names(&text, set.replicas, set.count);
+        if (set.next != NULL) {
+            buf_printf(&text, ", and moves to");
+            put_names(&text, set.next->replicas, set.next->count);
+        }
+    } else if (shown[id][0] != '\0') {
+        buf_printf(&text, "is not in the registry");
+    }
+    buf_put_u8(&text, 0);
+    if (strcmp(shown[id], (const char *)text.data) != 0) {
+        memcpy(shown[id], text.data, text.size);
+        trace("log: '%s' %s", id_name(id), shown[id]);
+    }
+    buf_close(&text);
+}
+
+void replicas_watch(const struct node *node)
+{
+    const struct registry *registry = &node->machine.registry;
+    const bool are_evicted_moving = evicted_is_moving(registry);
+
+    for (size_t id = 0; id < world.shape.ids; id++) {
+        struct replica_set set;
+
+        if (are_evicted_moving ||
+            (registry->replica_sets.moving > 0 && find_set(node, id, &set) &&
+             set.next != NULL)) {
+            moved_ms[id] = world.now_ms;
+        }
+        if (world.is_traced) {
+            trace_set(node, id);
+        }
+    }
+}
+
+/* Returns the write that each replica needs, or NULL. Only its record tells
+ * whether a write is older than a deletion. */
+static const struct access *needed_write(const struct node *node, size_t id,
+                                         uint64_t moment)
+{
+    const struct access *write = history_newest_write(id, moment);
+    struct replica_set set;
+
+    if (write != NULL && id_use(id) == ID_DELETED &&
+        (!find_set(node, id, &set) || write->epoch < set.created_epoch)) {
+        return NULL;
+    }
+    return write;
+}
+
+/* The log doesn't say which set has an evicted state, so a member is certainly
+ * its replica only if it is in all sets. */
+static bool is_replica(const struct node *node, size_t id, uint64_t member)
+{
+    const struct evicted *evicted = node->machine.registry.evicted;
+    struct replica_set set;
+
+    if (find_set(node, id, &set)) {
+        return replica_set_has(&set, member);
+    }
+    for (uint32_t i = 0; evicted != NULL && i < evicted->set_count; i++) {
+        if (evicted->sets[i].states > 0 &&
+            !evicted_set_has(&evicted->sets[i], member)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* --- Rules ---------------------------------------------------------------- */
+
+static const char *find_stale(struct view *view, const struct node *node,
+                              const struct host *host, uint64_t moment)
+{
+    for (size_t id = 0; id < world.shape.ids; id++) {
+        const struct access *write = needed_write(node, id, moment);
+        const struct stored *stored;
+
+        /* A move, like a write, is complete at a majority. */
+        if (write == NULL || !is_replica(node, id, host->member_id) ||
+            (moment != NEVER && moved_ms[id] >= host->start_ms)) {
+            continue;
+        }
+        stored = stored_at(view, host, id);
+        if (!history_covers(stored->number, write)) {
+            return say(
+                "%s has write %" PRIu64 " of '%s', as {%" PRIu64 ",%" PRIu64
+                "} with the promise %" PRIu64 ", and lacks write %" PRIu64
+                ", {%" PRIu64 ",%" PRIu64 "}",
+                host->name, stored->number, id_name(id),
+                stored->record.stamp.version.epoch,
+                stored->record.stamp.version.seq, stored->record.promised,
+                write->number, write->epoch, write->seq);
+        }
+    }
+    return NULL;
+}
+
+const char *replicas_find_stale(const struct node *node,
+                                const struct host *host, uint64_t moment)
+{
+    struct view view = {.is_read = {false}};
+    const char *stale = find_stale(&view, node, host, moment);
+
+    if (view.is_read[host_index(host)]) {
+        tally(TALLY_OF_GATES);
+    }
+    return stale;
+}
+
+static const char *find_removed(struct view *view, const struct node *node,
+                                const struct host *host)
+{
+    const struct registry *registry = &node->machine.registry;
+
+    /* guarantees.md: "A member catches up by a snapshot". */
+    if (registry->evicted == NULL && oracle_has_installed(host)) {
+        return NULL;
+    }
+    for (size_t id = 0; id < world.shape.ids; id++) {
+        const struct stored *stored = stored_at(view, host, id);
+        const struct bytes key = bytes_of_string(id_name(id));
+        struct replica_set set;
+
+        if (stored->number != 0 &&
+            (find_set(node, id, &set)
+                 ? stored->record.stamp.version.epoch < set.created_epoch
+                 : registry_presence(registry, key, 0) == PRESENCE_ABSENT)) {
+            return say("%s has write %" PRIu64 " of the deleted '%s'",
+                       host->name, stored->number, id_name(id));
+        }
+    }
+    return NULL;
+}
+
+/* This also covers the evicted states whose replicas the log doesn't name. */
+static const char *find_scarce(struct view *view, const struct node *node)
+{
+    const struct membership *now = consensus_membership(node);
+    const size_t wanted = size_min(
+        world.shape.rf != 0 ? world.shape.rf : REPLICA_SET_SIZE_DEFAULT,
+        now->voter_count);
+
+    for (size_t id = 0; id < world.shape.ids; id++) {
+        const struct access *write = needed_write(node, id, NEVER);
+        size_t count = 0;
+
+        for (uint32_t i = 0; write != NULL && i < now->voter_count; i++) {
+            count += history_covers(
+                stored_at(view, members_host_of(now->voters[i]), id)->number,
+                write);
+        }
+        /* A write without an epoch has created it with the default. */
+        if (write != NULL &&
+            count < (id_use(id) == ID_UNOWNED
+                         ? size_min(wanted, REPLICA_SET_SIZE_DEFAULT)
+                         : wanted)) {
+            return say("only %zu voters have write %" PRIu64 " of '%s'", count,
+                       write->number, id_name(id));
+        }
+    }
+    return NULL;
+}
+
+const char *replicas_find_fault(const struct node *node)
+{
+    struct view view = {.is_read = {false}};
+    const char *fault = NULL;
+
+    FOREACH_MEMBER_HOST (host) {
+        const uint32_t roles =
+            membership_roles(consensus_membership(node), host->member_id);
+
+        if (fault == NULL && (roles & ROLE_VOTER) != 0) {
+            fault = find_stale(&view, node, host, NEVER);
+        }
+        if (fault == NULL && roles != 0) {
+            fault = find_removed(&view, node, host);
+        }
+    }
+    return fault != NULL ? fault : find_scarce(&view, node);
+}
+
+const char *replicas_find_dependent(const struct node *node,
+                                    const struct host *leaver)
+{
+    for (size_t id = 0; id < world.shape.ids; id++) {
+        struct replica_set set;
+
+        if (needed_write(node, id, NEVER) != NULL && find_set(node, id, &set) &&
+            replica_set_has(&set, leaver->member_id) &&
+            set.count - 1 <= set.count / 2) {
+            return say("%s exits with 0, but is one of %u replicas of '%s'",
+                       leaver->name, set.count, id_name(id));
+        }
+    }
+    return NULL;
+}

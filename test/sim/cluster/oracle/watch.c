@@ -1,0 +1,242 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Looks at each member after each of its turns, and when it starts or exits. */
+#include "base/crc32c.h"
+#include "base/ensure.h"
+#include "command/command_snapshot.h"
+#include "node/consensus/internal.h"
+#include "node/internal.h"
+#include "node/states/shared/data.h"
+#include "node/states/states.h"
+#include "sim/cluster/oracle/oracle.h"
+#include "sim/cluster/system/system.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+enum { COMPARE_EVERY = 32, DIGESTS = 1024, BYTES_MAX = 16 << 20 };
+
+/* Of the present process of a member. */
+static struct process {
+    uint64_t start_moment;
+    uint64_t compared_index;
+    bool has_passed_gate;
+    bool was_stopped;
+    bool has_company;   /* another member was stopped during its stop */
+    bool was_needed;    /* during its stop */
+    bool asks_for_disk; /* its last words say that its disk must be kept */
+} processes[MEMBER_HOSTS];
+
+/* Of a member, as long as it has its disk. */
+static struct career {
+    uint64_t member_id;
+    bool has_lost_state; /* by a move */
+    bool has_taken_over; /* after that */
+    bool has_installed;  /* a snapshot */
+} careers[MEMBER_HOSTS];
+
+static struct digest {
+    uint64_t index;
+    uint64_t sum;
+    const struct host *host;
+} digests[DIGESTS];
+static uint64_t applied_index;
+static uint64_t applied_epoch;
+
+uint64_t oracle_applied_index(void)
+{
+    return applied_index;
+}
+
+bool oracle_has_installed(const struct host *host)
+{
+    return careers[host_index(host)].has_installed;
+}
+
+uint64_t oracle_end_cluster(void)
+{
+    applied_index = 0;
+    memset(digests, 0, sizeof(digests));
+    promises_end_cluster();
+    return applied_epoch;
+}
+
+/* --- Members at the same index have the same machine ---------------------- */
+
+/* The records of a snapshot come in any order, so their hashes are added. */
+static uint64_t sum_of(struct command_machine *machine)
+{
+    struct command_snapshot snapshot;
+    struct cursor cursor;
+    struct bytes record;
+    uint64_t sum = 0;
+
+    command_snapshot_init(&snapshot);
+    ensure(command_snapshot_begin(&snapshot, machine, BYTES_MAX) == 0);
+    ensure(command_snapshot_make(&snapshot, BYTES_MAX) == 0);
+    ensure(snapshot.is_whole);
+    cursor = cursor_of(buf_bytes(&snapshot.bytes));
+    while (cursor_block(&cursor, &record) == 0) {
+        sum += crc32c(0, record);
+    }
+    command_snapshot_close(&snapshot);
+    return sum;
+}
+
+/* A machine has only one snapshot at a time, and none within an entry. */
+void oracle_compare_machine(struct host *host)
+{
+    struct node *node = host->node;
+    const uint64_t index = node->machine.applied_index;
+    struct digest *digest = &digests[index % DIGESTS];
+    uint64_t sum;
+
+    if (index == processes[host_index(host)].compared_index ||
+        node->consensus->snapshot.making.machine != NULL ||
+        consensus_applying(node) != 0) {
+        return;
+    }
+    processes[host_index(host)].compared_index = index;
+    sum = sum_of(&node->machine);
+    if (digest->index != index) {
+        *digest = (struct digest){.index = index, .sum = sum, .host = host};
+    } else if (digest->sum != sum) {
+        world_fail("different machines", "%s and %s differ at index %" PRIu64,
+                   host->name, digest->host->name, index);
+    } else {
+        tally(TALLY_OF_MACHINES);
+    }
+}
+
+/* --- The gate for replicas ------------------------------------------------ */
+
+static bool awaits_gate(const struct host *leader, const struct host *host)
+{
+    return host->node != NULL && !processes[host_index(host)].has_passed_gate &&
+           (host == leader || net_is_linked(leader, host)) &&
+           (membership_roles(consensus_membership(leader->node),
+                             host->member_id) &
+            ROLE_VOTER) != 0;
+}
+
+/* `quorate wait --for replicas` passes if the leader reports all states as
+ * complete. A write may still be on its way to a replica then, but none that
+ * was acknowledged before that replica's start: nobody sends it again. */
+static void watch_gate(const struct host *leader)
+{
+    FOREACH_MEMBER_HOST (host) {
+        struct process *process = &processes[host_index(host)];
+        struct replica_sets_report report;
+        const char *stale;
+
+        if (!awaits_gate(leader, host)) {
+            continue;
+        }
+        report = replica_sets_report(leader->node, 0);
+        if (report.complete < report.states ||
+            leader != members_settled_leader()) {
+            return;
+        }
+        process->has_passed_gate = true;
+        stale = replicas_find_stale(leader->node, host, process->start_moment);
+        if (stale != NULL) {
+            world_fail("gate passes too early", "%s", stale);
+        }
+    }
+}
+
+/* --- Leavers -------------------------------------------------------------- */
+
+void oracle_stopped(const struct host *host)
+{
+    struct process *process = &processes[host_index(host)];
+
+    process->was_stopped = true;
+    FOREACH_MEMBER_HOST (other) {
+        if (other != host && other->node != NULL &&
+            processes[host_index(other)].was_stopped) {
+            process->has_company = true;
+            processes[host_index(other)].has_company = true;
+        }
+    }
+}
+
+/* The exceptions are in docs/operations/members.md: nothing is handed over with
+ * `keep_size` or `stay`, or if all members stop, and a member that has no
+ * majority to hand over to logs that its disk must be kept. */
+void oracle_exits(const struct host *host)
+{
+    const struct process *process = &processes[host_index(host)];
+    const struct node *node = host->node;
+    const char *dependent;
+
+    if (node->exit_code != 0 || node->begins_anew || !process->was_stopped ||
+        node->lifecycle->shutdown.is_orphan || !member_leaves(node->self) ||
+        (node->self->flags & MEMBER_KEEPS_SIZE) != 0 || process->has_company ||
+        (process->asks_for_disk && !process->was_needed) ||
+        node->machine.applied_index < applied_index) {
+        return;
+    }
+    dependent = replicas_find_dependent(node, host);
+    if (dependent != NULL) {
+        world_fail("leaver takes a state along", "%s", dependent);
+    }
+    tally(TALLY_OF_LEAVERS);
+}
+
+/* --- Events --------------------------------------------------------------- */
+
+void oracle_started(struct host *host)
+{
+    struct career *career = &careers[host_index(host)];
+
+    processes[host_index(host)] =
+        (struct process){.start_moment = history_moment()};
+    if (career->member_id != host->member_id) {
+        *career = (struct career){.member_id = host->member_id};
+    } else if (career->has_taken_over) {
+        tally(TALLY_OF_REPLAYED_MOVES);
+    }
+}
+
+void oracle_logged(const struct host *host, const char *event)
+{
+    struct career *career = &careers[host_index(host)];
+
+    if (strcmp(event, "disk_needed") == 0 ||
+        strcmp(event, "last_member") == 0) {
+        processes[host_index(host)].asks_for_disk = true;
+    } else if (strcmp(event, "replicas_taken_over") == 0) {
+        career->has_taken_over = career->has_lost_state;
+        tally(TALLY_OF_TAKEOVERS);
+    } else if (strcmp(event, "snapshot_installed") == 0) {
+        career->has_installed = true;
+        tally(TALLY_OF_INSTALLS);
+    } else if (strcmp(event, "replicas_caught_up") == 0) {
+        tally(TALLY_OF_CATCH_UPS);
+    } else if (strcmp(event, "voter_replaced") == 0) {
+        tally(TALLY_OF_REPLACEMENTS);
+    }
+}
+
+void oracle_watch(struct host *host)
+{
+    const struct node *node = host->node;
+    const uint64_t index = node->machine.applied_index;
+
+    processes[host_index(host)].was_needed |=
+        node->lifecycle->shutdown.remaining > 0;
+    careers[host_index(host)].has_lost_state |=
+        node->states->deletions[DELETION_MOVED] > 0;
+    if (index > applied_index) {
+        applied_index = index;
+        applied_epoch = command_epoch(&node->machine, index);
+        promises_watch(node);
+        replicas_watch(node);
+    }
+    if (index % COMPARE_EVERY == 0) {
+        oracle_compare_machine(host);
+    }
+    if (consensus_is_leader(node) && !world.is_restoring) {
+        watch_gate(host);
+    }
+}

@@ -1,0 +1,61 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * A run of a plan, as the program sees it. */
+#ifndef QUORATE_TEST_SIM_CLUSTER_OUTCOME_H
+#define QUORATE_TEST_SIM_CLUSTER_OUTCOME_H
+
+#include "sim/cluster/plan.h"
+
+/* What runs have done. A large batch fails if any of these never occurs, since
+ * lines that were executed say nothing about combinations. */
+#define TALLY_TABLE(X)                                             \
+    X(GRANTS, "locks granted")                                     \
+    X(RENEWALS, "renewals")                                        \
+    X(EXPIRIES, "expiries")                                        \
+    X(WRITES, "writes")                                            \
+    X(UNOWNED_WRITES, "writes without an epoch")                   \
+    X(DELETIONS, "deletions")                                      \
+    X(RESTORES, "restores")                                        \
+    X(CRASHES, "crashes")                                          \
+    X(LOST_SECTORS, "sectors lost in power cuts")                  \
+    X(EXITS, "graceful exits")                                     \
+    X(DISCARDS, "disks discarded")                                 \
+    X(ADDITIONS, "members added by hand")                          \
+    X(REMOVALS, "members removed by hand")                         \
+    X(REPLACEMENTS, "lost voters replaced")                        \
+    X(REJOINS, "rejoins")                                          \
+    X(INSTALLS, "snapshots installed")                             \
+    X(CATCH_UPS, "stale replicas repaired")                        \
+    X(TAKEOVERS, "takeovers")                                      \
+    X(TAKEOVER_FAULTS, "faults in a takeover")                     \
+    X(MOVE_FAULTS, "faults in a move")                             \
+    X(JOINT_FAULTS, "faults in a joint membership")                \
+    X(HANDOVER_FAULTS, "faults in a handover")                     \
+    X(REPLAYED_MOVES, "restarts after a move away and a takeover") \
+    X(GATES, "disks read at a gate")                               \
+    X(LEAVERS, "leavers checked")                                  \
+    X(MACHINES, "machines compared")                               \
+    X(MAJORITIES, "ids served by a bare majority")
+
+enum tally {
+#define TALLY(name, text) TALLY_OF_##name,
+    TALLY_TABLE(TALLY)
+#undef TALLY
+        TALLIES
+};
+
+enum { RULE_SIZE = 96, FAILURE_SIZE = 1024 };
+
+struct outcome {
+    char rule[RULE_SIZE]; /* that has failed; "": none */
+    char failure[FAILURE_SIZE];
+    uint64_t end_ms;    /* virtual */
+    uint64_t formed_ms; /* the time 0 of the plan */
+    uint32_t hash;      /* of all frames, with their times */
+    uint64_t tallies[TALLIES];
+};
+
+/* Runs in the current directory, which must be empty, and only once in a
+ * process. After a failure the process exits. */
+void run_plan(const struct plan *plan, bool is_traced, struct outcome *outcome);
+
+#endif

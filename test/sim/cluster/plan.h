@@ -1,0 +1,136 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * A plan is all that a run depends on: a seed, the shape of the cluster and of
+ * its load, and a list of faults. It is drawn before the run, so that faults
+ * can be left out to see whether a failure needs them. As text:
+ *
+ *   seed 53
+ *   members 5
+ *   ...
+ *   fault 1200 takeover crash successor 800 7
+ *
+ * A fault's words are the fields of `struct fault`, in their order. */
+#ifndef QUORATE_TEST_SIM_CLUSTER_PLAN_H
+#define QUORATE_TEST_SIM_CLUSTER_PLAN_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <stdio.h>
+
+/* Each row has a name, and the values that a seed draws from, as a string. */
+#define SHAPE_TABLE(X)                                                        \
+    X(members, "1 2 3 3 3 4 4 4 5 5 6 6 7") /* at the beginning */            \
+    X(is_automatic, "0 1 1 1")              /* else a fixed list of voters */ \
+    X(voters, "3 3 3 3 5 5 7")              /* that it aims at */             \
+    X(zones, "0 0 0 2 3")                                                     \
+    X(on_stop, "0 0 0 0 0 1 2 3") /* auto, keep_size, stay, leave */          \
+    X(replace_after_ms, "2000 3000 3000 8000 60000")                          \
+    X(election_ms, "200 200 500")                                             \
+    X(evicts, "0 0 1") /* each unlocked id, at once */                        \
+    X(snapshot_log_size, "2048 8192 32768 1048576")                           \
+    X(trailing_entries, "1 16 0")                                             \
+    X(chunk_size, "256 4096 0") /* of snapshots */                            \
+    X(segment_size, "16384 65536")                                            \
+    X(latency_ms, "1 2 4 8 16")                                               \
+    X(disk_ms, "1 2 2 6")                                                     \
+    X(ids, "3 12 24 24")                                                      \
+    X(rf, "0 0 0 0 0 5 5 2 1")    /* 0: the default */                        \
+    X(padding, "0 0 0 600 70000") /* bytes, of one state in ten */            \
+    X(holders, "2 3 4 8")                                                     \
+    X(pause_ms, "200 400 800") /* the longest between a holder's calls */     \
+    X(duration_ms, "20000 30000 50000") /* of the faults */                   \
+    X(heals_majority, "0 0 1")          /* first, and must then make progress */
+
+struct shape {
+#define FIELD(name, values) uint32_t name;
+    SHAPE_TABLE(FIELD)
+#undef FIELD
+};
+
+/* Each row has a name, and how often it is drawn. faults.c carries out the
+ * first table, and operator.c the second. */
+#define FAULT_TABLE(X)   \
+    X(crash, 10)         \
+    X(long_crash, 4)     \
+    X(kill_at_call, 5)   \
+    X(power_cut, 8)      \
+    X(blackout, 2)       \
+    X(stop, 10)          \
+    X(stop_all, 1)       \
+    X(orphan, 3)         \
+    X(freeze, 8)         \
+    X(freeze_in_turn, 8) \
+    X(isolate, 8)        \
+    X(deafen, 6)         \
+    X(clog_routes, 3)    \
+    X(stall_input, 8)    \
+    X(stall_output, 8)   \
+    X(break_link, 10)    \
+    X(slow_disks, 6)     \
+    X(step_down, 6)      \
+    X(freeze_caller, 6)
+#define TASK_TABLE(X)    \
+    X(add_member, 2)     \
+    X(remove_member, 2)  \
+    X(replace_member, 4) \
+    X(lose_disk, 6)      \
+    X(transfer, 2)       \
+    X(restore, 0) /* at most once, in every fourth seed */
+
+enum fault_kind {
+#define KIND(name, weight) FAULT_##name,
+    FAULT_TABLE(KIND) TASK_TABLE(KIND)
+#undef KIND
+        FAULT_KINDS
+};
+
+/* A fault waits for its moment, but only for some seconds. */
+enum moment {
+    MOMENT_NOW,
+    MOMENT_TAKEOVER, /* of replicas */
+    MOMENT_MOVE,     /* of a state */
+    MOMENT_JOINT,    /* membership */
+    MOMENT_HANDOVER, /* a leaver is still needed */
+    MOMENT_CATCH_UP, /* a member has just started */
+    MOMENTS
+};
+
+enum target {
+    TARGET_ANY,
+    TARGET_LEADER,
+    TARGET_LEAVER,
+    TARGET_SUCCESSOR,
+    TARGET_NEWEST, /* the member that has started last */
+    TARGETS
+};
+
+struct fault {
+    uint32_t at_ms; /* since the cluster has formed */
+    enum moment moment;
+    enum fault_kind kind;
+    enum target target;
+    uint32_t ms;   /* how long it lasts */
+    uint32_t seed; /* of its other choices */
+};
+
+enum { PLAN_FAULTS_MAX = 512 };
+
+struct plan {
+    uint64_t seed;
+    struct shape shape;
+    struct fault faults[PLAN_FAULTS_MAX]; /* by `at_ms` */
+    size_t count;
+};
+
+/* `pins` is a list of NAME=NUMBER that ends with NULL. They replace the values
+ * that were drawn for the shape, or the weight of a kind of fault. Returns the
+ * first that names nothing, or NULL. */
+const char *plan_draw(struct plan *plan, uint64_t seed, char *const *pins);
+
+const char *plan_kind_name(enum fault_kind kind);
+void plan_print(const struct plan *plan, FILE *file);
+/* Returns the number of the first wrong line, or 0. Lines that begin with `#`
+ * are comments. The shape's missing fields are 0. */
+size_t plan_parse(struct plan *plan, FILE *file);
+
+#endif

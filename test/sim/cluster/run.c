@@ -1,0 +1,102 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * The phases of a run:
+ *
+ *   forming ──> faults and load ──> a majority heals ──> all heal ──> closing
+ *                                   (in some seeds) */
+#include "base/ensure.h"
+#include "io/sys.h"
+#include "sim/cluster/oracle/oracle.h"
+#include "sim/cluster/system/system.h"
+
+#include <inttypes.h>
+
+enum { FORMING_MAX_MS = 60000 };
+
+static void form(void)
+{
+    ensure(sys_create_file("cookie", bytes_of_string("secret\n")) == 0);
+    members_begin();
+    callers_begin();
+    while (healing_find_missing_voter() != NULL) {
+        if (world.now_ms > FORMING_MAX_MS) {
+            world_fail("forming", "%s", healing_find_missing_voter());
+        }
+        world_pass(100);
+    }
+    trace("the cluster has formed");
+    world.formed_ms = world.now_ms;
+    world.outcome->formed_ms = world.now_ms;
+}
+
+/* One member stays down. Only the busy ids are used, since a call repairs a
+ * state, and would hide it from the check of the disks. */
+static void heal_majority(void)
+{
+    struct host *victim;
+
+    world.current = &world.hosts[OPERATOR];
+    victim = members_any(&world.current->rng);
+    faults_repair(victim);
+    for (size_t id = 0; id < IDS_BUSY; id++) {
+        const char *answer = holders_try(id);
+
+        if (answer == NULL) {
+            tally(TALLY_OF_MAJORITIES);
+        } else if (healing_has_majorities(id)) {
+            world_fail("no progress with a majority", "'%s' gets %s",
+                       id_name(id), answer);
+        } else {
+            return; /* guarantees.md assumes a majority */
+        }
+    }
+}
+
+static void heal_all(void)
+{
+    faults_repair(NULL);
+    healing_await();
+    for (size_t id = 0; id < world.shape.ids; id++) {
+        const char *answer = holders_try(id);
+
+        if (answer != NULL) {
+            world_fail("no progress", "'%s' gets %s", id_name(id), answer);
+        }
+    }
+}
+
+static void close_all(size_t descriptors)
+{
+    members_end();
+    callers_end();
+    if (process_allocation_count() != 0) {
+        world_fail("leak of memory", "%zu allocations are left",
+                   process_allocation_count());
+    }
+    if (process_descriptor_count() != descriptors) {
+        world_fail("leak of descriptors", "%zu are left",
+                   process_descriptor_count() - descriptors);
+    }
+}
+
+void run_plan(const struct plan *plan, bool is_traced, struct outcome *outcome)
+{
+    const size_t descriptors = process_descriptor_count();
+
+    world.is_traced = is_traced;
+    world_begin(plan, outcome);
+    ensure(plan->shape.ids >= IDS_BUSY && plan->shape.ids <= IDS_MAX);
+    form();
+    holders_begin();
+    while (!faults_are_over()) {
+        world_tick();
+        operator_work();
+    }
+    holders_calm_down();
+    history_check();
+    if (plan->shape.heals_majority) {
+        heal_majority();
+    }
+    heal_all();
+    history_check();
+    close_all(descriptors);
+}

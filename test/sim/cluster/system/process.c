@@ -1,0 +1,216 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * What members would otherwise share with each other, or learn from the machine
+ * that runs the simulator. Functions named __wrap_NAME are linked in front of
+ * the product's own, with the option --wrap. */
+#include "base/ensure.h"
+#include "io/host_memory.h"
+#include "raft/raft.h"
+#include "sim/cluster/oracle/oracle.h"
+#include "sim/cluster/system/system.h"
+#include "store/state/state_db.h"
+#include "store/wal/wal.h"
+
+#include <dirent.h>
+#include <inttypes.h>
+#include <linux/magic.h>
+#include <malloc.h>
+#include <stdarg.h>
+#include <string.h>
+#include <sys/resource.h>
+#include <sys/statfs.h>
+#include <sys/statvfs.h>
+
+enum {
+    LINE_SIZE = 512,
+    POISONED_MAX = 4096,
+    BLOCK_SIZE = 4096,
+    BLOCK_COUNT = 16 * 1024 * 1024
+};
+
+#define MEMORY_SIZE (UINT64_C(16) << 30)
+
+/* --- The log and assertions ----------------------------------------------- */
+
+void log_write(const char *file, enum log_level level, const char *event,
+               const char *format, ...)
+{
+    char text[LINE_SIZE];
+    va_list args;
+
+    (void)file;
+    if (level != LOG_DEBUG && world.is_traced) {
+        va_start(args, format);
+        (void)vsnprintf(text, sizeof(text), format, args);
+        va_end(args);
+        trace("%s logs %s %s", world.current->name, event, text);
+    }
+    if (level != LOG_DEBUG && world.current->disk != NULL) {
+        oracle_logged(world.current, event);
+    }
+}
+
+void ensure_failed(const char *condition, const char *file, int line)
+{
+    char rule[RULE_SIZE];
+
+    (void)snprintf(rule, sizeof(rule), "assertion at %s:%d", file, line);
+    if (world.outcome == NULL) {
+        (void)fprintf(stderr, "%s: %s\n", rule, condition);
+        __builtin_trap();
+    }
+    world_fail(rule, "%s finds this false: %s", world.current->name, condition);
+}
+
+/* --- The machine ---------------------------------------------------------- */
+
+const char *host_boot_id(void)
+{
+    return world.current->name;
+}
+
+const char *host_pid_namespace(void)
+{
+    return "pid:[1]";
+}
+
+struct host_memory host_memory_read(const char *root)
+{
+    (void)root;
+    return (struct host_memory){.limit = MEMORY_SIZE,
+                                .available = MEMORY_SIZE / 2};
+}
+
+uint64_t sys_resident_bytes(void)
+{
+    return MEMORY_SIZE / 1024;
+}
+
+int getrusage(__rusage_who_t who, struct rusage *ret_usage)
+{
+    (void)who;
+    *ret_usage = (struct rusage){.ru_majflt = 0};
+    return 0;
+}
+
+int statfs(const char *path, struct statfs *ret_system)
+{
+    (void)path;
+    *ret_system = (struct statfs){.f_type = TMPFS_MAGIC};
+    return 0;
+}
+
+int fstatvfs(int fd, struct statvfs *ret_system)
+{
+    (void)fd;
+    *ret_system = (struct statvfs){.f_frsize = BLOCK_SIZE,
+                                   .f_blocks = BLOCK_COUNT,
+                                   .f_bavail = BLOCK_COUNT / 2};
+    return 0;
+}
+
+int statvfs(const char *path, struct statvfs *ret_system)
+{
+    (void)path;
+    return fstatvfs(-1, ret_system);
+}
+
+size_t process_descriptor_count(void)
+{
+    DIR *dir = opendir("/proc/self/fd");
+    size_t count = 0;
+
+    ensure(dir != NULL);
+    while (readdir(dir) != NULL) {
+        count++;
+    }
+    ensure(closedir(dir) == 0);
+    return count;
+}
+
+/* Declares the product's function, and begins the one in front of it. */
+#define WRAP(type, name, ...)        \
+    type __real_##name(__VA_ARGS__); \
+    type __wrap_##name(__VA_ARGS__); \
+    type __wrap_##name(__VA_ARGS__)
+
+/* --- Limits that have no setting ------------------------------------------ */
+
+WRAP(int, raft_new, const struct raft_config *config,
+     const struct raft_recovered *recovered, uint64_t now_ms,
+     struct raft **ret_raft)
+{
+    struct raft_config small = *config;
+
+    small.trailing_entries = world.shape.trailing_entries;
+    small.chunk_size = world.shape.chunk_size;
+    return __real_raft_new(&small, recovered, now_ms, ret_raft);
+}
+
+WRAP(int, wal_open, const struct wal_config *config,
+     struct wal_recovery *ret_recovery, struct buf *error, struct wal **ret_wal)
+{
+    struct wal_config small = *config;
+
+    small.segment_size = world.shape.segment_size;
+    return __real_wal_open(&small, ret_recovery, error, ret_wal);
+}
+
+/* --- Deletions, for the trace --------------------------------------------- */
+
+WRAP(int, state_db_delete, struct state_db *db, struct bytes id, uint64_t epoch)
+{
+    trace("%s deletes '%.*s' up to %" PRIu64, world.current->name, (int)id.size,
+          id.data, epoch);
+    return __real_state_db_delete(db, id, epoch);
+}
+
+WRAP(int, state_db_retire, struct state_db *db, struct bytes id, uint64_t set)
+{
+    trace("%s retires '%.*s' before %" PRIu64, world.current->name,
+          (int)id.size, id.data, set);
+    return __real_state_db_retire(db, id, set);
+}
+
+/* --- Memory --------------------------------------------------------------- */
+
+static size_t allocation_count;
+
+size_t process_allocation_count(void)
+{
+    return allocation_count;
+}
+
+WRAP(void *, mem_alloc, size_t size)
+{
+    allocation_count++;
+    return __real_mem_alloc(size);
+}
+
+WRAP(void *, mem_alloc_array, size_t count, size_t size)
+{
+    allocation_count++;
+    return __real_mem_alloc_array(count, size);
+}
+
+WRAP(void *, mem_realloc, void *old, size_t size)
+{
+    allocation_count += old == NULL;
+    return __real_mem_realloc(old, size);
+}
+
+WRAP(void *, mem_copy, const void *data, size_t size)
+{
+    allocation_count++;
+    return __real_mem_copy(data, size);
+}
+
+/* Overwriting a small block makes its later use fail, even without sanitizers.
+ */
+WRAP(void, mem_free, void *data)
+{
+    if (data != NULL && malloc_usable_size(data) <= POISONED_MAX) {
+        memset(data, 0xdb, malloc_usable_size(data));
+    }
+    allocation_count -= data != NULL;
+    __real_mem_free(data);
+}

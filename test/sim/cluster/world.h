@@ -1,0 +1,210 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Whole members and their callers in one thread, in virtual time. README.md
+ * describes the method.
+ *
+ *   plan.c      what a seed draws
+ *   run.c       the phases of a run
+ *   world.c     time, random numbers, the trace and the verdict
+ *   members.c   settings, starts, turns and ends of members
+ *   faults.c    what goes wrong
+ *   operator.c  changes of the members, as the manual describes them
+ *   restore.c   a final backup, and its restore into a new cluster
+ *   callers.c   nodes that send calls as gen_server:call does
+ *   holders.c   their locks and states
+ *   system/     what replaces the operating system and io/
+ *   oracle/     what must hold
+ *   program/    the command line: batches of seeds, and shrinking */
+#ifndef QUORATE_TEST_SIM_CLUSTER_WORLD_H
+#define QUORATE_TEST_SIM_CLUSTER_WORLD_H
+
+#include "base/attr.h"
+#include "base/buf.h"
+#include "base/rng.h"
+#include "dist/inbox.h"
+#include "node/shared/node.h"
+#include "settings/settings.h"
+#include "sim/cluster/outcome.h"
+#include "sim/cluster/plan.h"
+
+enum {
+    MEMBER_HOSTS = 8, /* the first hosts; not all have a member */
+    HOLDERS_MAX = 8,
+    OPERATOR = MEMBER_HOSTS + HOLDERS_MAX,
+    HOSTS = OPERATOR + 1,
+    IDS_BUSY = 3, /* the first ids */
+    IDS_MAX = 24,
+    NAME_SIZE = 32,
+    PPM = 1000 * 1000,
+    DRIFT_MAX_PPM = 10 * 1000,
+    HEALING_MS = 200 * 1000, /* the bound for all repairs after the faults */
+};
+
+#define NEVER UINT64_MAX
+
+/* Times are true times, unless their names say otherwise. */
+struct host {
+    char name[NAME_SIZE];
+    struct rng rng;
+    uint64_t boot_us;  /* its clock at the time 0 */
+    uint32_t rate_ppm; /* of its clock */
+    uint64_t due_ms;   /* it has nothing to do before */
+    uint64_t frozen_until_ms;
+    uint64_t dark_until_ms; /* without power, it doesn't close its links */
+    struct peers *peers;    /* NULL: it doesn't run */
+
+    /* Only of members. */
+    struct disk *disk;
+    struct settings settings;
+    struct node *node;
+    uint64_t member_id; /* of the member on its disk; 0: the disk is empty */
+    bool is_in_service; /* its member is started whenever it doesn't run */
+    bool is_initial;    /* its disk is that of an initial voter */
+    bool has_ended;     /* the member has stopped its loop */
+    int exit_code;      /* the last one; -1: it crashed */
+    uint32_t pause_ms;  /* between its next end and its start */
+    uint64_t start_ms;  /* of its last or next start */
+};
+
+#define FOREACH_MEMBER_HOST(each)                                            \
+    for (struct host *each = world.hosts; each < world.hosts + MEMBER_HOSTS; \
+         each++)
+
+struct world {
+    const struct plan *plan;
+    struct shape shape;
+    struct outcome *outcome;
+    uint64_t now_ms;
+    uint64_t formed_ms; /* the plan's times count from here; 0: not yet */
+    bool is_traced;
+    bool is_calm;    /* holders begin nothing new */
+    bool is_private; /* only the operator reaches the members */
+    bool is_restoring;
+    bool is_spared; /* the faults of the plan are dropped */
+    struct host hosts[HOSTS];
+    struct host observer; /* the oracle, when it runs code of the product */
+    struct host *current; /* whose code runs */
+};
+
+extern struct world world;
+
+/* --- world.c -------------------------------------------------------------- */
+
+void world_begin(const struct plan *plan, struct outcome *outcome);
+/* Each host, link and disk has a stream of its own, so that a fault that is
+ * left out changes as little as possible. */
+void world_stream(struct rng *rng, const char *kind, uint64_t number);
+/* These draw from the stream of the current host. */
+uint32_t draw(uint32_t bound);
+uint32_t draw_between(uint32_t low, uint32_t high);
+bool chance(uint32_t percent);
+
+void trace(const char *format, ...) PRINTF_LIKE(1, 2);
+void tally(enum tally tally);
+/* Failures with the same `rule` count as the same, in a batch and while a plan
+ * shrinks. */
+_Noreturn void world_fail(const char *rule, const char *format, ...)
+    PRINTF_LIKE(2, 3);
+void world_tick(void); /* one millisecond */
+void world_pass(uint64_t ms);
+
+static inline size_t host_index(const struct host *host)
+{
+    return (size_t)(host - world.hosts);
+}
+
+static inline void host_wake(struct host *host, uint64_t at_ms)
+{
+    host->due_ms = at_ms < host->due_ms ? at_ms : host->due_ms;
+}
+
+/* --- members.c ------------------------------------------------------------ */
+
+void members_begin(void); /* a new cluster, on empty disks */
+void members_step(void);
+void members_end_crashed(void);
+void members_end(void);
+void member_put_in_service(struct host *host);
+void member_sigterm(struct host *host);
+void member_crash(struct host *host, uint32_t down_ms);
+void member_wipe(struct host *host); /* which must not run */
+struct host *members_leader(void);   /* of the newest term, or NULL */
+/* Returns a leader that has a majority, and has applied all that any member
+ * has; or NULL. */
+struct host *members_settled_leader(void);
+/* Returns a member that takes itself for the leader, but is frozen or deposed;
+ * or NULL. */
+struct host *members_doubtful_leader(void);
+/* Returns the host whose disk has this member, or NULL. */
+struct host *members_host_of(uint64_t id);
+/* Draws a host that is in service. */
+struct host *members_any(struct rng *rng);
+
+/* --- faults.c ------------------------------------------------------------- */
+
+void faults_step(void);
+bool faults_are_over(void);
+/* Ends all faults, except that `victim` is down until the next repair. It may
+ * be NULL. */
+void faults_repair(struct host *victim);
+
+/* --- operator.c, restore.c ------------------------------------------------ */
+
+/* A task is skipped if the operator has another one. */
+void operator_assign(const struct fault *task, struct host *host);
+bool operator_is_busy(void);
+/* Carries out the assigned task, if any. Time passes meanwhile. */
+void operator_work(void);
+/* Asks any member, or `member`, and waits for the answer. */
+struct caller *operator_ask(struct host *member, const char *function,
+                            const char *arguments);
+void restore_into_new_cluster(void);
+
+/* --- callers.c ------------------------------------------------------------ */
+
+struct caller {
+    struct host *host;
+    struct inbox inbox;
+    struct host *member; /* for its next call; NULL: any */
+    uint32_t number;     /* of its last call */
+    bool is_waiting;
+    uint64_t give_up_ms;
+    struct buf answer; /* as a term; empty: none came */
+    struct buf text;   /* the same as text, or "no answer" */
+};
+
+struct caller *caller_of(size_t host);
+void callers_begin(void);
+void callers_step(void);
+void callers_end(void);
+/* Sends a call, and gives up after `patience_ms`. `function` is
+ * "module:function". The arguments are a term, or its text as for terms_put().
+ */
+void caller_send(struct caller *caller, uint32_t patience_ms,
+                 const char *function, struct bytes arguments);
+void caller_ask(struct caller *caller, uint32_t patience_ms,
+                const char *function, const char *format, ...)
+    PRINTF_LIKE(4, 5);
+bool caller_got(const struct caller *caller, const char *beginning);
+/* Returns whether the call may be repeated, and may have had an effect. */
+bool caller_is_unclear(const struct caller *caller);
+/* Returns the number behind this text in the answer; 0: there is none. */
+uint64_t caller_number(const struct caller *caller, const char *text);
+
+/* --- holders.c ------------------------------------------------------------ */
+
+/* All ids are acquired. Some are also deleted, and some are written without an
+ * epoch until their first acquisition. */
+enum id_use { ID_HELD, ID_DELETED, ID_UNOWNED };
+
+enum id_use id_use(size_t id);
+const char *id_name(size_t id);
+/* Returns the number of the write that has produced this state. */
+uint64_t holders_number_of(struct bytes state);
+void holders_begin(void);
+void holder_step(size_t host);
+void holders_calm_down(void);
+/* Reads an id, and then acquires it. Returns the answer that has prevented that
+ * for too long, or NULL. */
+const char *holders_try(size_t id);
+
+#endif
