@@ -3,7 +3,8 @@
 # Known faults of the short ways in a member that the simulator doesn't take:
 # what the state store answers from memory, large values beside its table,
 # reads that ask few members, and idle links. Also those of the rules for
-# takeovers, switchovers and shedding. See test/lib/mutations.sh.
+# takeovers, switchovers and shedding, and past bugs that few seeds meet. See
+# test/lib/mutations.sh.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 . test/lib/mutations.sh
@@ -176,5 +177,29 @@ try copy_without_a_directory c_src/node/states/standby/transfer.c \
 try returned_disk_stays_behind c_src/node/states/repair/catch_up.c \
     's/if (up->had_failed_disk && /if (false \&\& /' \
     node/states/transfer_test a_member_catches_up_when_its_directory_returns
+
+try own_late_move_overwrites c_src/node/states/replicator/replica.c \
+    's/is_outdated_move(node, &request)/(from != node->self->id \&\& &)/' \
+    node/states/states_test a_late_move_of_this_member_replaces_nothing
+try waiting_member_shows_an_index c_src/node/membership/hello.c '/directory.index = 0;/d' \
+    node/membership/hello_test a_waiting_member_shows_no_index
+try index_before_the_entries c_src/node/membership/directory.c '/trusts its index/{n;d}' \
+    node/membership/hello_test an_adopted_index_comes_with_its_entries
+try removal_needs_a_lost_voter c_src/node/membership/member_change.c \
+    's|answered > others / 2|answered <= others|' \
+    node/membership/member_change_test a_removal_that_needs_a_lost_voter_is_refused
+try removal_counts_a_lost_replica c_src/node/membership/replicas.c \
+    's/change->kind == MEMBER_CHANGE_REMOVE/false/' \
+    node/membership/member_change_test a_silent_voter_is_no_remaining_replica
+try refused_write_back_never_counts c_src/state/coordinator.c \
+    's/(has_written_back(operation, answer))/(false \&\& &)/' \
+    state/coordinator_test a_refused_write_back_counts_where_it_is_stored
+try no_second_pass c_src/node/states/repair/catch_up.c '/up->again_ms = up->settled_ms;/d' \
+    node/states/transfer_test a_write_that_ends_after_the_pass_is_caught_up
+try final_seal_shares_an_epoch c_src/node/backups/export.c 's/sandbox->epoch + 1/0/' \
+    node/locks/sealing_test a_final_backup_fences_a_lock_of_its_own_entry
+try first_attempt_outlives_its_term c_src/node/calls/routes.c \
+    's/request->forward_term == consensus_term(node)/true/' \
+    node/calls/requests_test a_forwarded_call_of_an_earlier_term_has_no_effect
 
 conclude

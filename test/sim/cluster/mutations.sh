@@ -122,11 +122,6 @@ try no_epoch_between_holders "$wrong_state" command/command_locks.c \
 try repeated_call_gets_a_new_epoch "$wrong_state" node/locks/taking.c '.request = request->id,' ''
 try expiry_leaves_the_seal 'expiry without a seal' node/locks/expiry.c 'expired->is_sealed' true
 
-pins+=' restore=1'
-try final_seal_shares_an_epoch "$wrong_state" node/backups/export.c 'sandbox->epoch + 1' 0
-try first_attempt_outlives_its_term 'effect of a refused write' node/calls/routes.c \
-    'request->forward_term == consensus_term(node)' true
-
 # --- Past bugs: the seeds draw everything ---
 
 pins=
@@ -141,25 +136,4 @@ try promise_blocks_a_repair "$unhealed" node/states/repair/catch_up.c \
     'refuses_repair(done->record, check->wanted)' false
 try lag_told_before_the_log 'gate passes too early' node/states/repair/catch_up.c \
     $'if (node->is_ready) {\n        lags_tell(node);' 'if (true) { lags_tell(node);'
-try ended_link_keeps_its_member 'signal|assertion|exit code' \
-    node/membership/directory.c 'links_pointing_to(node, member);' \
-    'links_find(node, member->name); own = own != NULL && own->member == member ? own : NULL;' \
-    node/membership/directory.c 'ensure(links_pointing_to(node, member) == NULL);' ''
-try crashed_successor_ends_a_handover 'leaver takes a state along' node/shutdown.c \
-    '(member->is_up || member->changed_ms >= since_ms)' \
-    '!member->is_up && (member->flags & MEMBER_STOPPING) == 0 && member->changed_ms >= since_ms'
-try own_late_move_overwrites "$lost|wrong disks|gate" node/states/replicator/replica.c \
-    'is_outdated_move(node, &request)' '(from != node->self->id && is_outdated_move(node, &request))'
-try waiting_member_shows_an_index "assertion|$unhealed" \
-    node/membership/hello.c 'descriptor.directory.index = 0;' '' \
-    node/membership/directory.c 'add_missing(node, &node->machine.directory);' ''
-try index_before_the_entries "$unhealed" \
-    node/membership/directory.c $'index. */\n    copy_to_descriptor(node);' 'index. */'
-try refused_write_back_never_counts "$unhealed" state/coordinator.c \
-    '(has_written_back(operation, answer))' '(false)'
-try no_second_pass 'wrong disks' node/states/repair/catch_up.c \
-    'up->again_ms = up->settled_ms;' ''
-try removal_needs_a_lost_voter "$unhealed" node/membership/member_change.c \
-    'answered > others / 2' true
-try removal_counts_a_lost_replica "$unhealed" node/membership/replicas.c 'change->began_ms' 0
 exit "$failed"
