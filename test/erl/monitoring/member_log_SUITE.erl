@@ -60,9 +60,11 @@ start_join_and_stop_warn_of_nothing(Config) ->
     _ = ct_nodes:run_application(C, []),
     true = ct_nodes:await_one(Nodes, 60000),
     ok = ct_nodes:kept(C, Sandbox),
+    %% leaks_SUITE checks on which releases of OTP the start warns.
     ?assertEqual([], [{Name, text(Event)}
                       || #{name := Name} = Node <- Nodes, #{level := Level} = Event <- logged(Node),
-                         logger:compare_levels(Level, warning) =/= lt]).
+                         logger:compare_levels(Level, warning) =/= lt,
+                         string:find(text(Event), "OTP-18496") =:= nomatch]).
 
 a_wait_for_nodes_begins_with_a_notice(Config) ->
     Node = ct_nodes:run_application(boot("a", Config),

@@ -265,8 +265,8 @@ agent_that_crashed_leaves_nothing_running(Config) ->
 
 a_name_in_use_is_logged_once(Config) ->
     ok = quorate_member_double:set(double(Config), #{attach => false}),
-    ok = logger:add_handler(ct_agent, ct_agent, #{config => self()}),
     _ = start(Config),
+    ok = logger:add_handler(ct_agent, ct_agent, #{config => self()}),
     Refuse = fun(Reason) ->
         _ = quorate_member_double:attached(double(Config)),
         ok = quorate_member_double:order(double(Config), refused, Reason),
