@@ -3,6 +3,7 @@
 # The simulator is linked with -z muldefs, which says nothing if a function has been renamed in the
 # product, so that its double no longer replaces it. This requires that the product or LMDB calls
 # each function of system/ that the simulator doesn't declare as its own.
+# It also requires a double for each function of io/peers.h that a member calls.
 #   doubles.sh FOLDER-OF-OBJECTS
 set -euo pipefail
 export LC_ALL=C
@@ -22,5 +23,15 @@ known() {
 idle=$(comm -23 <(doubles "$1") <(known "$1" | sort -u))
 if [ -n "$idle" ]; then
     echo "these doubles of test/sim/cluster/system replace nothing: ${idle//$'\n'/ }" >&2
+    exit 1
+fi
+
+# The real function would take a simulated peer for its own structure.
+of_peers() { grep -o -E '\bpeers?_[a-z_]+\(' "$here/../../../c_src/io/peers.h" | tr -d '(' | sort -u; }
+called() { find "$1/c_src/node" -name '*.o' -exec nm -u {} + | awk '{ print $2 }' | sort -u; }
+
+missing=$(comm -12 <(of_peers) <(called "$1") | comm -23 - <(doubles "$1"))
+if [ -n "$missing" ]; then
+    echo "these functions of io/peers.h need a double in test/sim/cluster/system: ${missing//$'\n'/ }" >&2
     exit 1
 fi

@@ -36,6 +36,8 @@ bool peer_traffic(const struct peer *peer, struct sys_tcp_traffic *ret_traffic)
 
 /* clang-format off */
 RETURNS(bool peers_name_may_be_taken(const struct peers *p), p, false)
+RETURNS(size_t peers_connection_count(const struct peers *p), p, 0)
+RETURNS(size_t peers_accepted_max(const struct peers *p), p, 1024)
 RETURNS(bool peers_nobody_listens(const char *reason), reason, false)
 RETURNS(uint64_t peer_flags(const struct peer *p), p, DIST_FLAGS_OFFERED)
 RETURNS(struct blob *peer_take_frame(struct peer *p), p, NULL)
