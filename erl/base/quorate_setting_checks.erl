@@ -13,7 +13,7 @@
 check(_, #{type := Check}, Value) when is_function(Check, 1) ->
     Check(Value);
 check(Name, #{type := Type, expected := Expected}, Value) ->
-    case has_type(Type, Value) of
+    case quorate_server_option_table:accepts(Type, Value) of
         true -> {ok, Value};
         false -> invalid("~s ~s, not ~0tp", [Name, Expected, Value])
     end.
@@ -81,15 +81,10 @@ limits(Given) ->
 
 %% Internals
 
-has_type(boolean, Value) -> is_boolean(Value);
-has_type(atom, Value) -> is_atom(Value);
-has_type({one_of, Words}, Value) -> lists:member(Value, Words);
-has_type({integer, Min, infinity}, Value) -> is_integer(Value) andalso Value >= Min;
-has_type({integer, Min, Max}, Value) -> is_integer(Value) andalso Value >= Min andalso Value =< Max.
-
 wrong_pairs(Map, Keys, Type) ->
     [Pair || {Key, Value} = Pair <- maps:to_list(Map),
-             not (lists:member(Key, Keys) andalso has_type(Type, Value))].
+             not (lists:member(Key, Keys)
+                  andalso quorate_server_option_table:accepts(Type, Value))].
 
 isolation_errors({bubblewrap, Use}) when Use =:= auto; Use =:= required; Use =:= off ->
     [];
