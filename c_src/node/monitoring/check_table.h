@@ -675,7 +675,7 @@
           "outbox, retry, fail or discard its jobs.")                          \
     CHECK(work_given_up, CLUSTER, WARNING, 0,                                  \
           "In the last ten minutes, at least three jobs, casts, tasks or "     \
-          "messages of a module have failed for good, and a fifth of its "     \
+          "messages of a module have failed permanently, and a fifth of its "  \
           "last 20.",                                                          \
           "They are not repeated.",                                            \
           "The view Servers of the dashboard and the workers' logs have "      \
@@ -1030,7 +1030,7 @@
           "cluster has version 1 until all its members have met.",             \
           "Features of later versions, such as locks, return "                 \
           "`unsupported`.",                                                    \
-          "Start the member. If it is gone for good, remove it with "          \
+          "Start the member. If it won't return, remove it with "              \
           "`quorate member remove`.")                                          \
     CHECK(version_held, MEMBER, WARNING, 0,                                    \
           "The cluster is held at this version.",                              \

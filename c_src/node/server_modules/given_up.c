@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Finds the modules whose work too often fails for good. Such work leaves
+ * Finds the modules whose work too often fails permanently. Such work leaves
  * nothing behind that a check could see, so the finding lasts for a fixed time,
  * which is long enough for an alert. */
 #include "etf/match.h"

@@ -6,7 +6,7 @@
  *
  *   table.c    which modules have a row
  *   reports.c  reads and relays the reports
- *   given_up.c work that fails for good
+ *   given_up.c work that fails permanently
  *   answers.c  quorate:server_modules(), and the dashboard's view
  *   metrics.c  for Prometheus */
 #ifndef QUORATE_NODE_SERVER_MODULES_SERVER_MODULES_H

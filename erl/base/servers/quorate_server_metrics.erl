@@ -23,7 +23,7 @@
                     outcomes => #{work() => {Succeeded :: non_neg_integer(),
                                              Failed :: non_neg_integer()}}}.
 -type work() :: job | cast | task | message.
-%% Work that has ended. `failed': for good.
+%% Work that has ended. `failed' means that it won't be retried.
 -type outcomes() :: {work(), succeeded | failed, Count :: pos_integer()}.
 
 -define(COUNTERS, ?MODULE).

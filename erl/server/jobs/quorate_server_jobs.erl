@@ -245,7 +245,7 @@ count_replaced(Name, #{timer := Timer}, Fields, #server{id = Id} = Server) ->
 count_replaced(_, _, Fields, _) ->
     Fields.
 
-%% Health shows a failed job for as long as it is kept. Only a new job ends it for good.
+%% Health shows a failed job for as long as it is kept. It ends only when a new job replaces it.
 count_lost(#{at := failed}, Server) -> quorate_server_outcomes:count({job, failed, 1}, Server);
 count_lost(_, _) -> ok.
 
