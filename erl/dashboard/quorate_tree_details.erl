@@ -177,7 +177,7 @@ advice(#{module := Module, reason := Reason}) ->
     Own = [Message || #{reason := Same, message := Message}
                           <- quorate_tree_hint_table:of_modules([Module]), Same =:= Reason],
     #{module => label(Module, atoms), reason => Reason,
-      message => text(hd(Own ++ [quorate_tree_warning_text:in_general(Reason)]), ?ADVICE_BYTES)}.
+      message => text(hd(Own ++ [quorate_tree_hint_text:in_general(Reason)]), ?ADVICE_BYTES)}.
 
 set_aside(#{size := Size} = Row, Detail) -> (problem(Row, Detail))#{size => count(Size)}.
 

@@ -25,13 +25,15 @@ main([Out]) ->
               [map_size(Modules), lists:max([1 | [length(C) || C <- Cycles]]), length(Findings)]),
     halt(min(1, length(Findings))).
 
-%% Folder => {Rank, PublicModules}
+%% FolderOrFile => {Rank, PublicModules}
 layers() ->
     {ok, Text} = file:read_file("erl/layers.txt"),
     Rows = [string:lexemes(Line, " ")
             || [First | _] = Line <- string:lexemes(binary_to_list(Text), "\n"), First =/= $#],
-    maps:from_list([{Folder, {Rank, Public}}
-                    || {Rank, [Folder | Public]} <- lists:enumerate(Rows)]).
+    maps:from_list([{Place, {Rank, Words -- Files}}
+                    || {Rank, [Folder | Words]} <- lists:enumerate(Rows),
+                       Files <- [[Word || "hints/" ++ _ = Word <- Words]],
+                       Place <- [Folder | Files]]).
 
 analyze(Modules, Out) ->
     ok = filelib:ensure_path(Out),
@@ -56,6 +58,7 @@ compile(File, Beam, Options) ->
     end.
 
 %% The folders within a folder are one layer, except those of trees.
+folder("erl/tree/hints/quorate_tree_" ++ Name) -> "hints/" ++ filename:rootname(Name);
 folder("erl/tree/" ++ _ = File) -> string:prefix(filename:dirname(File), "erl/");
 folder("erl/" ++ Path) -> hd(filename:split(filename:dirname(Path))).
 

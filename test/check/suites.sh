@@ -21,7 +21,7 @@ done < <(awk '
 
 while read -r file; do
     finding "$file: it is not in test/erl/SUBJECT/, so it would never be compiled"
-done < <(files_in erl test/erl | grep -v -E '^test/erl/[^/]+/[^/]+$')
+done < <(files_in erl test/erl | grep -v -E '^test/erl/([^/]+/){1,2}[^/]+$')
 
 # Async tests run while the other files are compiled. On a busy machine that delays a call beyond
 # its default timeout. The tests of the examples, which have little to compile, are async.

@@ -23,8 +23,12 @@ prepare() {
     export QUORATE_PROGRAM=$copy/priv/quorate QUORATE_EBIN=$copy/_build/prod/lib/quorate/ebin
 }
 
+source_of() {
+    find "$top/test/erl" -name "$1.erl"
+}
+
 has_case() {
-    grep -q "^$2(" "$top"/test/erl/*/"$1.erl"
+    grep -q "^$2(" "$(source_of "$1")"
 }
 
 # The functions of a mutant in C replace those of the archives.
@@ -38,7 +42,7 @@ build_program() {
 run_test() {
     local tiers=(test long)
 
-    if grep -q ct_trees.hrl test/erl/*/"$1.erl"; then tiers=(test); fi
+    if grep -q ct_trees.hrl "$(source_of "$1")"; then tiers=(test); fi
     build_application && build_program && SUITE=$1 CASE=$2 test/runner/run mutation "${tiers[@]}"
 }
 

@@ -152,6 +152,8 @@ jobs({suite, _, _}, _) ->
 jobs({List, _}, _) when List =:= ci; List =:= medium ->
     [].
 
+%% A large subject has subfolders.
+subject("test/erl/" ++ Path) -> hd(filename:split(Path)) ++ "/";
 subject(Source) -> filename:basename(filename:dirname(Source)) ++ "/".
 
 merge(Common, Own) ->

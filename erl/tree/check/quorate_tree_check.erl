@@ -9,7 +9,7 @@
 -include("../quorate_tree.hrl").
 
 -import(quorate_tree_value, [parts/1]).
--import(quorate_tree_hints, [leaves/1]).
+-import(quorate_tree_check_losses, [leaves/1]).
 
 -define(STEP_MS, 60000).
 -define(NAME_MS, 1000).
@@ -73,13 +73,13 @@ run({_, Options} = Tree, {Child, Sandbox}, Exercise) ->
         #{not_carried := Problems, warnings := Found, hints := Hints} = Report,
         Warnings = lists:uniq(Found ++ Flushes ++ functions(Value)
                               ++ differences(Value, Last, Problems)),
-        Shown = quorate_tree_advice:for_tree(Warnings, Options),
-        All = quorate_tree_advice:for_tree(Hints ++ Around ++ OfInit ++ OfRestores ++ Outside,
+        Shown = quorate_tree_losses:for_tree(Warnings, Options),
+        All = quorate_tree_losses:for_tree(Hints ++ Around ++ OfInit ++ OfRestores ++ Outside,
                                            Options),
         ok = quorate_tree_watcher:await(),
         {ok, Report#{warnings := Shown,
-                     advice => quorate_tree_warnings:advice(quorate_tree_checking:findings()),
-                     hints := quorate_tree_advice:ranked(All) -- (Shown ++ Refuted)}}
+                     advice => quorate_tree_hints:advice(quorate_tree_checking:findings()),
+                     hints := quorate_tree_losses:ranked(All) -- (Shown ++ Refuted)}}
     catch
         throw:{?MODULE, Reason} -> {error, Reason}
     end.
@@ -107,7 +107,8 @@ first_states(Tree) ->
                    {Value, _, _} = ask(Wrapper, checkpoint),
                    #{children := Children} = ask(Wrapper, info),
                    Facts = quorate_tree_observer:facts(Observer),
-                   {Value, Children, quorate_tree_hints:of_calls(entries(Value), Children, Facts)}
+                   {Value, Children,
+                    quorate_tree_check_losses:of_calls(entries(Value), Children, Facts)}
            end,
     try observed(Tree, undefined, Read) of
         {{Value, Children, Hints}, _} ->
@@ -138,13 +139,13 @@ restore_twice({_, Options} = Tree, Value) ->
     try
         {{Next, #{set_aside := Aside, children := Children}}, Earlier} =
             observed(Tree, {ok, Value}, Read),
-        ok = timer:sleep(quorate_tree_hints:pause(Earlier)),
+        ok = timer:sleep(quorate_tree_check_losses:pause(Earlier)),
         {{Last, _}, Later} = observed(Tree, {ok, Next}, Read),
         {Last, [Exits(Path, Module) || #{reason := absent, path := Path, module := Module} <- Aside]
-               ++ quorate_tree_hints:of_restores(entries(Value), Earlier, Later)
+               ++ quorate_tree_check_losses:of_restores(entries(Value), Earlier, Later)
                ++ quorate_tree_sources:of_configuration(quorate_tree_value:states(Value), Earlier,
                                                         Options)
-               ++ quorate_tree_hints:of_fresh(Children, Earlier),
+               ++ quorate_tree_check_losses:of_fresh(Children, Earlier),
          [quorate_tree_report:problem(Path, Module, {own_pid, []})
           || #{path := Path, module := Module} = Child <- Children,
              quorate_tree_contacts:hands_out_pid(Child, Earlier)]}
@@ -266,10 +267,10 @@ exercise(Wrapper, Observer, {_, Options} = Tree, Exercise) ->
                not_carried => map_get(not_carried, Info),
                warnings => Unseen ++ Tables ++ twin(Tree, Module, Children),
                hints => Hints ++ deferred_replies(Children, Tree)
-                        ++ quorate_tree_hints:of_states(entries(Value))
+                        ++ quorate_tree_check_losses:of_states(entries(Value))
                         ++ quorate_tree_contacts:of_exercise(Entries, Children, Facts, Options)
-                        ++ quorate_tree_hints:of_children(Children)
-                        ++ quorate_tree_hints:of_calls(entries(Value), Children, Facts)},
+                        ++ quorate_tree_check_losses:of_children(Children)
+                        ++ quorate_tree_check_losses:of_calls(entries(Value), Children, Facts)},
     ok = quorate_tree_watcher:await(), % after the snapshot, which a slow task must not delay
     Watched = [Child || {Child, _} <- Unadapted, not skips_terminate(Child, Tree)],
     ok = quorate_tree_observer:follow(local_pids(Watched), [send], Observer),
@@ -277,7 +278,7 @@ exercise(Wrapper, Observer, {_, Options} = Tree, Exercise) ->
     {with_durable_hints(Report, Children, Value, Tree), Value, Watched, Info}.
 
 with_durable_hints(Report, Children, Value, {_, #{durable := true}}) ->
-    quorate_tree_durable_hints:add(Report, Children, entries(Value));
+    quorate_tree_durable_losses:add(Report, Children, entries(Value));
 with_durable_hints(Report, _, _, _) ->
     Report.
 

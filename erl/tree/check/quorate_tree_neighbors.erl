@@ -21,7 +21,7 @@ add_to_info(Target, #{hints := Hints, timers := Timers, children := Children,
                {ok, Id} -> with_specification(Id, Info);
                {error, _} -> []
            end,
-    Info#{hints := quorate_tree_advice:ranked(Hints ++ More),
+    Info#{hints := quorate_tree_losses:ranked(Hints ++ More),
           timers := [maps:remove(every, Timer) || #{} = Timer <- Timers]};
 add_to_info(_, Info) ->
     Info. % of 0.9.0, or whatever an isolated tree has answered
@@ -36,7 +36,7 @@ hints(#{children := Children, timers := Timers, monitors := Monitors}, Spec, San
         ++ [{monitors_tree, Each} || #{process := Pid} = Each <- Monitors, is_map_key(Pid, Foreign)]
         ++ [{wakes_forever, Each} || quorate_tree_spec:wakes_for_timers(Options),
                                      Each <- slow_loops(Timers, Sandbox)],
-    quorate_tree_advice:for_tree([quorate_tree_report:problem(Path, Module, {Reason, []})
+    quorate_tree_losses:for_tree([quorate_tree_report:problem(Path, Module, {Reason, []})
                                   || {Reason, #{path := Path, module := Module}} <- Found],
                                  Options).
 

@@ -6,7 +6,7 @@
 
 -export([of_first_states/4, of_configuration/3]).
 
--import(quorate_tree_hints, [leaves/1]).
+-import(quorate_tree_check_losses, [leaves/1]).
 
 -define(SYSTEM, [kernel, stdlib, elixir, logger, ex_unit, mix, quorate]).
 -define(HOUR_S, 3600).

@@ -27,9 +27,9 @@
 info(Tree, Rollbacks, Host) ->
     Procs = lists:keysort(1, quorate_tree_walk:list(Tree)),
     #{children => [child(Path, Proc, Host) || {Path, Proc} <- Procs],
-      not_carried => quorate_tree_advice:for_tree(problems(Procs), Tree#tree.options),
+      not_carried => quorate_tree_losses:for_tree(problems(Procs), Tree#tree.options),
       rollbacks => Rollbacks,
-      hints => quorate_tree_advice:for_tree(hints(Procs, Tree) ++ rules(Tree), Tree#tree.options),
+      hints => quorate_tree_losses:for_tree(hints(Procs, Tree) ++ rules(Tree), Tree#tree.options),
       advice => [Each || quorate_tree_spec:is_durable(Tree#tree.options),
                          Each <- quorate_tree_hint_table:of_modules(modules(Procs))],
       interrupted => interrupted(Procs, Tree),
@@ -141,11 +141,11 @@ unlinked(_, _) ->
 hints(Procs, Tree) ->
     [problem(Path, Module, Hint)
      || {Path, #proc{module = Module} = Proc} <- Procs,
-        Hint <- quorate_tree_advice:of_process(Proc) ++ unlinked(Proc, Tree)].
+        Hint <- quorate_tree_losses:of_process(Proc) ++ unlinked(Proc, Tree)].
 
 waits(Types, Procs, Host) ->
     [maps:merge(wait(Type, quorate_tree_item:due(Item), message(How, Bytes), Host),
-                (quorate_tree_advice:period(Item, Waits))#{path => Path, module => Module})
+                (quorate_tree_losses:period(Item, Waits))#{path => Path, module => Module})
      || {Path, #proc{module = Module, reading = #{waits := #{items := Items} = Waits}}} <- Procs,
         Item <- Items, How <- [quorate_tree_item:how(Item)], Type <- Types,
         Type =:= quorate_tree_value:type(How), {Bytes, _, _} <- [quorate_tree_item:term(Item)]].
@@ -202,12 +202,12 @@ not_carried([{_, #proc{kind = task}} | [_ | _] = Others], Options) ->
     not_carried(Others, Options);
 not_carried([{Path, #proc{module = Module, problems = [{Reason, Field} | _]}} | _], Options) ->
     text(subject(Path, Module, Field),
-         quorate_tree_advice:with_option(remedy(Reason, Field), {Reason, Field}, Options));
+         quorate_tree_losses:with_option(remedy(Reason, Field), {Reason, Field}, Options));
 not_carried([], _) ->
     <<>>.
 
 left_out([{Path, #proc{module = Module, hints = [{Reason, Field} | More]} = Proc} | Rest]) ->
-    case quorate_tree_advice:remedy(Reason) of
+    case quorate_tree_losses:remedy(Reason) of
         none -> text(subject(Path, Module, []), remedy(Reason, Field));
         _ -> left_out([{Path, Proc#proc{hints = More}} | Rest])
     end;
@@ -438,7 +438,7 @@ remedy(old_code, _) ->
 remedy(not_in_checkpoint, _) ->
     "a default checkpoint lacks it; switch while it is empty, or mark it as fresh";
 remedy(Type, _) ->
-    case quorate_tree_advice:remedy(Type) of
+    case quorate_tree_losses:remedy(Type) of
         none -> has(Type) ++ "; give the child an adapter, or mark it as fresh";
         Advice -> Advice
     end.

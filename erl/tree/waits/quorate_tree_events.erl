@@ -31,7 +31,7 @@ add({_, _, call, {erlang, _, 2}, own_shutdown, Now}, Events) ->
 add({_, _, call, {rand, _, _}, How, _}, Events) when How =:= seeded; How =:= unseeded ->
     Events#events{generator = How};
 add({_, _, call, {'Elixir.Registry', dispatch, _}, Registry, _}, Events) when is_atom(Registry) ->
-    hint({local_dispatch, [Registry]}, Events); % quorate_tree_advice looks at the registry
+    hint({local_dispatch, [Registry]}, Events); % quorate_tree_losses looks at the registry
 add({_, _, call, {'Elixir.Registry', lookup, _}, {[Registry, _], Caller}, _}, Events)
   when is_atom(Registry) ->
     case caller(Caller) of % only `check/3' traces this

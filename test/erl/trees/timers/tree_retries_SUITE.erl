@@ -1,0 +1,111 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% Timers that crash their servers during an outage, with and without `tree_retry_timers'. The first
+%% pause takes 8 s, so the trees of a case run side by side.
+-module(tree_retries_SUITE).
+-include_lib("common_test/include/ct.hrl").
+-include_lib("stdlib/include/assert.hrl").
+-include("quorate_test.hrl").
+-compile([export_all, nowarn_export_all]).
+
+-import(ct_poller, [create/3, call/2, info/2, await_pause/1, await_polls/1, findings/0]).
+
+-include("../ct_trees.hrl").
+
+-define(DURABLE, #{durable => true}).
+-define(WAIT, #{timeout => 30000}).
+
+cases() ->
+    [loops_outlast_an_outage, pauses_grow, the_reference_cancels_it, only_crashed_timers_return,
+     without_the_setting, a_loop_of_init_needs_no_setting].
+
+loops_outlast_an_outage(Config) -> on_node(Config, true, fun() ->
+    Ids = [create(Loop, Place, Options)
+           || Loop <- [send_after, start_timer, of_init, interval, state_timeout],
+              Place <- [root, child, strict_child],
+              Options <- [?DURABLE | [#{} || Loop =/= interval]]],
+    ct_poller:outage(crash),
+    lists:foreach(fun ct_poller:await_pause/1, Ids),
+    ?awaitMatch([<<_/binary>> | _], findings()),
+    ct_poller:outage(none),
+    lists:foreach(fun ct_poller:await_polls/1, Ids),
+    [?assertEqual({Id, []}, {Id, info(Id, set_aside)}) || Id <- Ids],
+    [?awaitMatch({_, [_]}, {Id, info(Id, timers)}) || Id <- Ids],
+    [ok = quorate:checkpoint_now(Id, ?WAIT) || Id <- Ids],
+    ?awaitMatch([], findings())
+end).
+
+%% A kill or a sleep neither ends the pause nor begins the series again.
+pauses_grow(Config) -> on_node(Config, true, fun() ->
+    [_, Killed, Asleep] = Ids = [create(Loop, Place, ?DURABLE)
+                                 || {Loop, Place} <- [{send_after, child}, {send_after, root},
+                                                      {of_init, child}]],
+    ct_poller:outage(crash),
+    First = lists:map(fun ct_poller:await_pause/1, Ids),
+    [?awaitMatch([_], ct_poller:stored_retries(Id)) || Id <- Ids],
+    {ok, #{pid := Wrapper}} = quorate:sandbox(Killed),
+    ok = ct_trees:kill(Wrapper),
+    true = ct_releases:sleep(Asleep),
+    [begin
+         [{_, Due, _, _}] = ?awaitMatch([{_, _, _, 4}], ct_poller:stored_retries(Id)),
+         ?assert(Due >= Before + 15900, Id)
+     end || {Id, Before} <- lists:zip(Ids, First)],
+    ?awaitMatch([_, _, _], findings())
+end).
+
+the_reference_cancels_it(Config) -> on_node(Config, true, fun() ->
+    Id = create(send_after, child, ?DURABLE),
+    ct_poller:outage(crash),
+    await_pause(Id),
+    ?awaitMatch([<<"child poller (ct_poller): it crashes on a timer", _/binary>>], findings()),
+    ?assertMatch(Left when is_integer(Left), call(Id, cancel)),
+    ?awaitMatch([], findings()),
+    ?assertEqual({[], []}, {info(Id, timers), ct_poller:stored_retries(Id)})
+end).
+
+only_crashed_timers_return(Config) -> on_node(Config, true, fun() ->
+    Member = ct_waits:member(),
+    Stopping = [create(send_after, Place, ?DURABLE) || Place <- [root, child]],
+    Watching = create({monitor, Member}, child, ?DURABLE),
+    ct_poller:outage(stop),
+    exit(Member, kill),
+    [begin
+         ?awaitMatch({_, [#{reason := message}]}, {Id, catch info(Id, set_aside)}),
+         ?assertEqual({Id, []}, {Id, info(Id, timers)})
+     end || Id <- [Watching | Stopping]],
+    ?awaitMatch([_, _], findings()),
+    [?assertNotEqual(nomatch, string:find(Text, "on which it has stopped")) || Text <- findings()]
+end).
+
+without_the_setting(Config) -> on_node(Config, false, fun() ->
+    ok = ct_trees:follow_log(),
+    [Resent, Discarded] = Ids =
+        [create(send_after, root, ?DURABLE), create(send_after, child, #{})],
+    ct_poller:outage(crash),
+    [?awaitMatch([#{reason := message}], catch info(Id, set_aside)) || Id <- Ids],
+    ct_trees:await_log("The setting tree_retry_timers"),
+    ?awaitMatch([_, _], findings()),
+    ct_poller:outage(none),
+    ?assertEqual([[], []], [info(Id, timers) || Id <- Ids]),
+    ok = quorate_tree:resend(Resent, all),
+    await_polls(Resent),
+    ok = quorate_tree:discard(Discarded, all),
+    ?awaitMatch([], findings())
+end).
+
+a_loop_of_init_needs_no_setting(Config) -> on_node(Config, false, fun() ->
+    ok = ct_trees:follow_log(),
+    Id = create(of_init, child, ?DURABLE),
+    ct_poller:outage({crashes, 3}),
+    ct_trees:await_log("tree_retry_timers"),
+    await_polls(Id),
+    ?awaitMatch([], findings())
+end).
+
+on_node(Config, IsOn, Fun) -> quorate_ct:on(?config(node, Config), fun() ->
+    ok = application:set_env(quorate, tree_retry_timers, IsOn),
+    try Fun() of
+        _ -> ok
+    after
+        ct_poller:remove_all()
+    end
+end).
