@@ -5,7 +5,7 @@ THE PROMISE  A new holder gets the last acknowledged state or a newer one, and n
 write can change it. Unless the lock is released, nobody else gets it until `ttl` after the holder
 sent its last successful request.
 
-Three searches cover it. Time passes in ticks, at any step, so each member and holder may pause
+Five searches cover it. Time passes in ticks, at any step, so each member and holder may pause
 anywhere. The margin for drifting clocks is left to the simulator.
 
 THE RULES OF DEADLINES  Two members, three terms, two holders.
@@ -33,6 +33,21 @@ THE RULES OF SUCCESSION  A takeover, a restore or a merge brings the record to a
   arrival    The record arrives locked for nobody, for its `ttl`, and never reaches the scheduler.
              LOCK is refused while the record may still arrive.
   recovery   All ids are unlocked, and LOCK is refused for the longest `ttl`.
+
+THE RULES OF THE QUEUE  Two calls with `wait`, which a member forwards, and one call without.
+  order      The leader grants to the first call in its queue. A call without `wait` gets the lock
+             only if the queue is empty. A new leader begins with an empty queue.
+  waited     It is the time from a call's sending until LOCK is proposed, or less. The promise lasts
+             until sending + `waited` + `ttl`. A grant that is recalled has `waited` 0.
+  repetition The leader drops the attempts of a lost link. It answers a repeated call from the log,
+             and with `timeout` if the log has forgotten calls of that age.
+  cancel     A cancelled call leaves the queue. A grant that it has got already expires.
+
+THE RULES OF EPHEMERAL LOCKS  One id, which may have a state, in memory or evicted.
+  creation   The log makes a record ephemeral only if the id is proven absent.
+  no state   Writes are refused. A record that receives a state stops being ephemeral.
+  row        With a database the answer follows the seal, since a takeover knows only the rows.
+  removal    The record goes with its lock, but not while a merge or a restore counts the records.
 
 Run: locks.py [NAME ...]
 """
@@ -396,6 +411,178 @@ def succession_wrong(s, _broken):
     return NO_EPOCH if s.outcome == "overwritten" and s.holder_ttl else None
 
 
+# The queue
+
+AGE_MAX = 3
+TWICE = "a call that is granted twice"
+
+
+class Call(NamedTuple):
+    phase: str = "new"      # "sent", "queued", "proposed", "granted", "answered"
+    age: int = 0            # ticks since it was sent
+    waited: int = 0
+    grants: int = 0
+    is_repeated: bool = False
+    is_cancelled: bool = False
+
+
+class Queued(NamedTuple):
+    calls: tuple = (Call(), Call())
+    queue: tuple = ()
+    proposed: Optional[int] = None
+    holder: Optional[int] = 2       # 2: the call without `wait`
+    left: int = 1
+    promised: tuple = (0, 0)
+    faults: int = 0
+    has_forgotten: bool = False
+    harm: Optional[str] = None
+
+
+def with_call(s, i, **changes):
+    return s._replace(calls=put(s.calls, i, s.calls[i]._replace(**changes)))
+
+
+def granted(s, i):
+    has_overlap = any(left for each, left in enumerate(s.promised) if each != i)
+    return s._replace(holder=i, left=TTL, harm=OVERLAP if has_overlap else s.harm)
+
+
+def without(s, i):
+    return s._replace(queue=tuple(each for each in s.queue if each != i))
+
+
+def arrival(s, i, broken):
+    call = s.calls[i]
+    if call.is_repeated and s.has_forgotten and broken != "a forgotten call queues again":
+        return with_call(s, i, phase="answered")
+    if call.grants and not s.has_forgotten and broken != "a repeated call isn't recalled":
+        waited = call.age if broken == "a recalled grant has waited" else 0
+        return with_call(s, i, phase="granted", waited=waited)
+    return with_call(s._replace(queue=s.queue + (i,)), i, phase="queued")
+
+
+def waiter_steps(s, i, broken):
+    call = s.calls[i]
+    if call.phase == "new":
+        yield f"call {i} is sent", with_call(s, i, phase="sent")
+    if call.phase == "sent" and s.proposed != i:
+        yield f"call {i} arrives", arrival(s, i, broken)
+    if call.phase == "granted":
+        waited = call.age if broken == "waited counts until the answer" else call.waited
+        left = max(waited + TTL - call.age, 0) if s.holder == i else 0
+        yield f"call {i} gets its answer", with_call(
+            s._replace(promised=put(s.promised, i, left)), i, phase="answered")
+    if call.phase == "queued":
+        left = s if broken == "a cancelled call stays" else without(s, i)
+        yield f"call {i} is cancelled", with_call(left, i, phase="answered", is_cancelled=True)
+    if call.phase in ("queued", "proposed", "granted") and not s.faults:
+        left = s if broken == "a lost link's attempt stays" else without(s, i)
+        yield f"the link of call {i} is lost", with_call(
+            left._replace(faults=1), i, phase="sent", is_repeated=True)
+
+
+def grant_steps(s, broken):
+    if s.proposed is not None:
+        i, call = s.proposed, s.calls[s.proposed]
+        phase = "granted" if call.phase == "proposed" else call.phase
+        yield f"log: LOCK for call {i}", with_call(
+            granted(s._replace(proposed=None), i), i, phase=phase, grants=call.grants + 1)
+    elif s.holder is None:
+        if s.queue:
+            i, call = s.queue[0], s.calls[s.queue[0]]
+            harm = "a grant to a cancelled call" if call.is_cancelled else s.harm
+            yield f"the leader proposes for call {i}", with_call(
+                s._replace(queue=s.queue[1:], proposed=i, harm=harm), i, waited=call.age,
+                phase="proposed" if call.phase == "queued" else call.phase)
+        if not s.queue or broken == "a call without wait overtakes":
+            harm = "a waiter is overtaken" if s.queue else s.harm
+            yield "log: LOCK for the call without wait", granted(s._replace(harm=harm), 2)
+    elif not s.left:
+        yield "log: the expiry", s._replace(holder=None)
+
+
+def queue_steps(s, broken):
+    is_open = [call.phase not in ("new", "answered") for call in s.calls]
+    if all(call.age < AGE_MAX for call, each in zip(s.calls, is_open) if each):
+        yield "a tick", s._replace(
+            calls=tuple(call._replace(age=call.age + each) for call, each in zip(s.calls, is_open)),
+            left=less(s.left), promised=tuple(map(less, s.promised)))
+    for i in range(2):
+        yield from waiter_steps(s, i, broken)
+    yield from grant_steps(s, broken)
+    yield "the log forgets the calls' ids", s._replace(has_forgotten=True)
+    if not s.faults and s.proposed is None:
+        yield "another leader is elected", s._replace(
+            faults=1, queue=(), left=TTL * (s.holder is not None),
+            calls=tuple(call._replace(phase="sent", is_repeated=True) if each else call
+                        for call, each in zip(s.calls, is_open)))
+
+
+def queue_wrong(s, _broken):
+    return TWICE if any(call.grants > 1 for call in s.calls) else s.harm
+
+
+# Ephemeral locks
+
+class Brief(NamedTuple):
+    record: str = "absent"      # "unlocked", "locked", "ephemeral", "evicted", "in doubt"
+    has_state: bool = False
+    was_acknowledged: bool = False
+    has_row: bool = False       # which says that the lock is held
+    is_answered: bool = False
+    is_counted: bool = False    # by a merge or a restore that is not complete
+    harm: Optional[str] = None
+
+
+def brief_acquisitions(s, broken):
+    if s.record in ("absent", "unlocked", "in doubt"):
+        is_ephemeral = s.record == "absent" or broken == {
+            "unlocked": "an existing record turns ephemeral",
+            "in doubt": "ephemeral without a proof"}[s.record]
+        yield "log: LOCK", s._replace(record="locked")
+        yield "log: LOCK_EPHEMERAL", s._replace(record="ephemeral" if is_ephemeral else "locked")
+
+
+def brief_holder(s, broken):
+    is_ephemeral = s.record == "ephemeral"
+    yield "the seal stores the row", s._replace(has_row=True)
+    if s.has_row or (is_ephemeral and broken == "no seal in a database"):
+        yield "the holder gets its answer", s._replace(is_answered=True)
+    if s.is_answered and (not is_ephemeral or broken == "writing under an ephemeral lock"):
+        yield "the holder writes", s._replace(has_state=True, was_acknowledged=True)
+    if s.is_answered and not s.has_row:
+        yield "a takeover grants the lock", s._replace(harm=OVERLAP)
+    ended = s._replace(has_row=False, is_answered=False)
+    if not is_ephemeral:
+        yield "log: UNLOCK", ended._replace(record="unlocked")
+    elif not s.is_counted or broken == "vanishing while counted":
+        yield "log: UNLOCK, which removes the record", ended._replace(
+            record="absent", has_state=False)
+
+
+def brief_steps(s, broken):
+    if s.record in ("locked", "ephemeral"):
+        yield from brief_holder(s, broken)
+        yield "a merge or a restore counts the record, or ends", s._replace(
+            is_counted=not s.is_counted)
+        yield "a merge brings a state", s._replace(
+            record=s.record if broken == "a merged state stays ephemeral" else "locked",
+            has_state=True, was_acknowledged=True)
+    if not s.is_counted:
+        yield from brief_acquisitions(s, broken)
+    if s.record == "unlocked":
+        yield "log: EVICT", s._replace(record="evicted")
+    if s.record == "evicted":
+        yield "log: LOAD", s._replace(record="unlocked")
+        yield "a lookup misses it in an unsound bucket", s._replace(record="in doubt")
+
+
+def brief_wrong(s, _broken):
+    if s.was_acknowledged and not s.has_state:
+        return "an acknowledged state is removed with a lock"
+    return "a merge or a restore can't complete" if s.is_counted and s.record == "absent" else s.harm
+
+
 if __name__ == "__main__":
     sys.exit(main(
         ("deadlines", Timed(), deadline_steps, deadline_wrong, (
@@ -409,4 +596,13 @@ if __name__ == "__main__":
             "adopting unlocked", "granting during a restore", "the answer precedes the copy",
             "a superseded cluster renews", "a recovery doesn't wait",
             "a recovery waits for the ttl of its log", "an arrival is scheduled",
-            "a call wakes the record"))))
+            "a call wakes the record")),
+        ("queue", Queued(), queue_steps, queue_wrong, (
+            "a call without wait overtakes", "waited counts until the answer",
+            "a recalled grant has waited", "a repeated call isn't recalled",
+            "a forgotten call queues again", "a lost link's attempt stays",
+            "a cancelled call stays")),
+        ("ephemeral", Brief(), brief_steps, brief_wrong, (
+            "an existing record turns ephemeral", "ephemeral without a proof",
+            "writing under an ephemeral lock", "a merged state stays ephemeral",
+            "no seal in a database", "vanishing while counted"))))
