@@ -49,6 +49,8 @@
 #define LIST_OPTIONS \
     (READ_OPTIONS | API_OPTION_LIMIT | API_OPTION_AFTER | API_OPTION_WORKER)
 
+#define LOCKS_TOO API_ACCEPTS_LOCKS
+
 #define ID             API_ARG_ID
 #define SPEC           API_ARG_SPEC
 #define EPOCH          API_ARG_EPOCH
@@ -99,7 +101,7 @@
 #define ROWS(type, since, module, function, arity, route, right, arguments, \
              options, with_options)                                         \
     {module,      NAME(function), arity,     API_##type,                    \
-     API_##route, RIGHT_##right,  arguments, 0},                            \
+     API_##route, RIGHT_##right,  arguments, (options)&API_ACCEPTS_LOCKS},  \
         {module,      NAME(function), (arity) + 1,  API_##type,             \
          API_##route, RIGHT_##right,  with_options, options},
 

@@ -100,8 +100,11 @@ enum api_argument {
 #define API_OPTION_IN_MEMORY   (UINT64_C(1) << 35)
 #define API_OPTION_HOLD_TIMERS (UINT64_C(1) << 52)
 #define API_OPTION_STARTS      (UINT64_C(1) << 57) /* await_starts */
-#define API_OPTION_LOCK        (UINT64_C(1) << 23) /* ttl holder */
+#define API_OPTION_LOCK        (UINT64_C(1) << 23) /* ttl holder wait... */
 #define API_OPTION_PREFIX      (UINT64_C(1) << 30)
+
+/* No key, but in the same column: the function's id may be that of a lock. */
+#define API_ACCEPTS_LOCKS (UINT64_C(1) << 63)
 
 struct api_function {
     struct bytes module;

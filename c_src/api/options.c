@@ -232,6 +232,11 @@ static int read_options(struct bytes raw, struct api_request *request,
          AS_U32_IN(&request->ttl_ms, LOCK_TTL_MS_MIN, LOCK_TTL_MS_MAX)},
         {IF(LOCK, "holder"),
          AS_RAW_IN(&request->holder, 0, LOCK_HOLDER_SIZE_MAX)},
+        {IF(LOCK, "wait"),
+         AS_NOTED(&request->has_wait,
+                  AS_U32_IN(&request->wait_ms, 0, API_WAIT_MS_MAX))},
+        {IF(LOCK, "ephemeral"),
+         AS_NOTED(&request->has_ephemeral, AS_BOOL(&request->is_ephemeral))},
         {IF(MODE, "mode"), AS_WORD(NULL, "strong", "available")},
         {IF(DURABILITY, "durability"), IS_ATOM("majority_disk")},
         {IF(PROFILE, "profile"), AS_CALL(read_profile, request)},
@@ -323,6 +328,10 @@ int arguments_options(struct bytes raw, struct api_request *request,
                            noted.needs_version_7 || request->only_marked
                                ? OUTBOX_JOB_STATES_SINCE
                                : 0);
+    if (request->has_wait || request->has_ephemeral) {
+        arguments_need_version(request, LOCK_QUEUES_SINCE);
+        request->timeout_ms += term_has(raw, "timeout") ? 0 : request->wait_ms;
+    }
     request->how = noted.resolves != 0 ? COPY_RESOLVE : COPY_TAKE;
     if (request->traceparent.size > 0) {
         request->traceparent = pair_with(raw, request->traceparent);

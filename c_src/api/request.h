@@ -21,6 +21,7 @@
 enum {
     API_TIMEOUT_MS_DEFAULT = 5000,
     API_TIMEOUT_MS_MAX = 3600000,
+    API_WAIT_MS_MAX = 3600000, /* for a lock; the default timeout is added */
     API_MEMBERS_TIMEOUT_MS_DEFAULT = 60000, /* for membership changes */
     API_RF_DEFAULT = 3,
     API_PRIORITY_DEFAULT = 5,
@@ -135,6 +136,10 @@ struct api_request {
 
     uint32_t ttl_ms;     /* ACQUIRE_LOCK */
     struct bytes holder; /* ACQUIRE_LOCK: raw, or empty */
+    uint32_t wait_ms;    /* ACQUIRE_LOCK; 0: it doesn't queue */
+    bool has_wait;       /* ... that option is given, even if as 0 */
+    bool is_ephemeral;   /* ACQUIRE_LOCK */
+    bool has_ephemeral;
 
     struct bytes name; /* raw, REGISTER, UNREGISTER, WHEREIS, LOOKUP;
                           NAMES: those after it, or empty */

@@ -215,6 +215,12 @@ void results_put_listed_sandbox(struct buf *buf, const struct sandbox *sandbox,
 
 void results_put_listed_lock(struct buf *buf, const struct sandbox *lock)
 {
+    results_put_lock_with(buf, lock, lock_option_of(lock->options).holder);
+}
+
+void results_put_lock_with(struct buf *buf, const struct sandbox *lock,
+                           struct bytes holder)
+{
     const struct lock_option option = lock_option_of(lock->options);
     bool is_held = lock->status == SANDBOX_LOCKED;
     struct term_map map = term_map_begin(buf);
@@ -227,10 +233,12 @@ void results_put_listed_lock(struct buf *buf, const struct sandbox *lock)
         pair_atom(&map, "status", is_held ? "locked" : "unlocked");
     }
     pair_u64(&map, "epoch", lock->epoch);
-    pair_optional_raw(&map, "holder",
-                      is_held ? option.holder : bytes_of(NULL, 0));
+    pair_optional_raw(&map, "holder", is_held ? holder : bytes_of(NULL, 0));
     pair_u64(&map, "ttl", option.ttl_ms);
     pair_bool(&map, "was_acquired", option.was_acquired);
+    if (is_held && option.is_ephemeral) {
+        pair_bool(&map, "ephemeral", true);
+    }
 }
 
 void results_put_conflict(struct buf *buf, const struct copy *copy)

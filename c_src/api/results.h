@@ -43,6 +43,9 @@ void results_put_stale_version(struct buf *buf, uint64_t epoch, uint64_t seq);
 
 /* One element of quorum_manager:locks(). */
 void results_put_listed_lock(struct buf *buf, const struct sandbox *lock);
+/* The same, with this raw term in place of its holder. */
+void results_put_lock_with(struct buf *buf, const struct sandbox *lock,
+                           struct bytes holder);
 
 /* One element of conflict_resolver:conflicts(). */
 struct copy;

@@ -130,6 +130,9 @@ int apply_limit_options(const struct apply *apply, struct bytes id,
 /* When the cluster gets version 5. ERR_NOMEM. */
 int apply_record_earlier_policies(struct apply *apply) MUST_USE;
 
+/* command_sandboxes.c: removes a record, and frees it. */
+void apply_remove_sandbox(struct apply *apply, struct sandbox *sandbox);
+
 /* command_relocate.c: ends the ownership of a sandbox that moves, and gives it
  * to its target. */
 void apply_pass_on(struct apply *apply, struct sandbox *sandbox);
@@ -156,13 +159,18 @@ int apply_lock_for_nobody(struct apply *apply,
 /* The same with this option. */
 int apply_take_lock(struct apply *apply, struct sandbox *sandbox,
                     const struct lock_option *option) MUST_USE;
-/* Lets a LOCKED record sleep. */
+/* Lets a LOCKED record sleep, even an ephemeral one. */
 void apply_end_lock(struct apply *apply, struct sandbox *sandbox);
-/* The same, but not before its restore is complete. ERR_NOMEM. */
+/* The same, but not before its restore is complete, and it frees an ephemeral
+ * record. ERR_NOMEM. */
 int apply_release_lock(struct apply *apply, struct sandbox *sandbox) MUST_USE;
 /* Fails a LOCKED or SLEEPING record with `state_lost`. ERR_NOMEM. */
 int apply_lose_lock_state(struct apply *apply,
                           struct sandbox *sandbox) MUST_USE;
+/* Returns whether a record is that of an ephemeral lock which no seal and no
+ * move can have left on a member's disk. */
+bool apply_never_stored(const struct apply *apply,
+                        const struct sandbox *sandbox);
 /* RETRY: accepts that loss. */
 void apply_retry_lock(struct apply *apply, struct sandbox *sandbox);
 
@@ -184,6 +192,7 @@ void apply_restored_lock(struct apply *apply, struct sandbox *sandbox,
                          bool ends_lock);
 int apply_recover_lock(struct apply *apply, struct sandbox *sandbox,
                        bool is_lost) MUST_USE;
+void apply_recover_ephemeral_locks(struct apply *apply);
 
 /* command_troubles.c */
 /* The sandbox was given to its worker, or has started there. */
@@ -312,6 +321,8 @@ void apply_emit_cluster(struct apply *apply, enum command_event_type type,
                         uint64_t cluster);
 void apply_emit_replica_set(struct apply *apply, enum command_event_type type,
                             const uint64_t *left, size_t left_count);
+void apply_emit_removed(struct apply *apply, struct sandbox *sandbox,
+                        struct worker *owner, bool was_never_stored);
 void apply_emit_woken(struct apply *apply, struct sandbox *sandbox);
 /* Reports a sandbox that its owner gave back. */
 void apply_emit_returned(struct apply *apply, struct sandbox *sandbox,

@@ -6,6 +6,7 @@
 #include "base/fields.h"
 #include "etf/keys.h"
 #include "etf/reader.h"
+#include "registry/locks.h"
 #include "registry/options.h"
 #include "registry/troubles.h"
 
@@ -90,6 +91,13 @@ struct backup_record backup_record_of_sandbox(const struct registry *registry,
         record.sandbox.status = BACKUP_SLEEPING;
     }
     return record;
+}
+
+bool backup_is_ephemeral(const struct backup_record *record)
+{
+    return record->kind == BACKUP_SANDBOX &&
+           record->sandbox.status == BACKUP_ACTIVE &&
+           lock_option_of(record->sandbox.options).is_ephemeral;
 }
 
 struct backup_record backup_record_of_copy(const struct copy *copy)

@@ -80,4 +80,7 @@ struct bytes backup_record_key(struct bytes record);
 struct bytes backup_importing_reason(void);
 bool backup_is_importing(const struct sandbox *sandbox);
 
+/* Returns whether it is the record of a held ephemeral lock. */
+bool backup_is_ephemeral(const struct backup_record *record);
+
 #endif

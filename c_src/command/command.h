@@ -205,6 +205,7 @@ struct command_event {
     uint64_t lease;               /* LEASE_ENDED: its id */
     bool is_returned;             /* UNPLACED: its owner gave it back */
     bool is_woken;                /* UNPLACED: it has slept */
+    bool was_never_stored;        /* REMOVED: no member's disk has its id */
     struct bytes key; /* MOVING MOVED: of the state: replica_sets.h */
     /* MOVING MOVED: the members that don't have to store it any more. */
     const uint64_t *left;
@@ -350,6 +351,11 @@ bool command_is_epoch_over(const struct command_machine *machine,
  * ERR_LIMIT, ERR_BUSY. */
 int command_check_lock(const struct command_machine *machine, struct bytes id,
                        bool is_acquisition) MUST_USE;
+
+/* Returns whether this lock may end now. An ephemeral lock has to stay while a
+ * merge, a restore or an adoption counts on its record. */
+bool command_may_unlock(const struct command_machine *machine,
+                        const struct sandbox *sandbox);
 
 /* Returns whether sandboxes may be evicted now. */
 bool command_may_evict(const struct command_machine *machine);

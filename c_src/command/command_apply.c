@@ -125,6 +125,15 @@ void apply_emit_returned(struct apply *apply, struct sandbox *sandbox,
                                         .is_returned = true});
 }
 
+void apply_emit_removed(struct apply *apply, struct sandbox *sandbox,
+                        struct worker *owner, bool was_never_stored)
+{
+    emit(apply, &(struct command_event){.type = EVENT_REMOVED,
+                                        .worker = owner,
+                                        .sandbox = sandbox,
+                                        .was_never_stored = was_never_stored});
+}
+
 void apply_emit_woken(struct apply *apply, struct sandbox *sandbox)
 {
     emit(apply, &(struct command_event){.type = EVENT_UNPLACED,

@@ -83,7 +83,8 @@ bool apply_backups_allow(const struct apply *apply, bool only_ends)
     }
     return backups->phase == BACKUPS_RUNNING ||
            (type != COMMAND_CLAIM && type != COMMAND_PLACE &&
-            type != COMMAND_GIVE_UP && type != COMMAND_LOCK);
+            type != COMMAND_GIVE_UP && type != COMMAND_LOCK &&
+            type != COMMAND_LOCK_EPHEMERAL);
 }
 
 /* --- Backups -------------------------------------------------------------- */

@@ -25,7 +25,7 @@ bool command_needs_check(enum command_type type)
         [COMMAND_WAKE] = true,     [COMMAND_IMPORT] = true,
         [COMMAND_IMPORTED] = true, [COMMAND_ADOPT] = true,
         [COMMAND_LOAD] = true,     [COMMAND_REMOVE_POLICY] = true,
-        [COMMAND_LOCK] = true};
+        [COMMAND_LOCK] = true,     [COMMAND_LOCK_EPHEMERAL] = true};
 
     return needs[type];
 }

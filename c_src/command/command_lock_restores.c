@@ -21,6 +21,7 @@
 #include "registry/iterator.h"
 #include "registry/locks.h"
 #include "registry/lost_states.h"
+#include "registry/records.h"
 #include "registry/tables.h"
 
 /* Locks a record under the entry's epoch, whatever its status. That fences its
@@ -58,8 +59,9 @@ int apply_settle_new_lock(struct apply *apply, struct sandbox *sandbox,
     return rv;
 }
 
-/* Both holders are outwaited. The holder here must lose its lock too, because
- * outside systems may have seen the source's epoch, and refuse all below it. */
+/* The new lock lasts until the locks of both holders have expired. The holder
+ * here must lose its lock too, because outside systems may have seen the
+ * source's epoch, and refuse all below it. */
 int apply_settle_same_lock(struct apply *apply, struct sandbox *sandbox,
                            const struct merge_sandbox *received,
                            struct copy *copy)
@@ -81,6 +83,7 @@ int apply_settle_same_lock(struct apply *apply, struct sandbox *sandbox,
         is_held = true;
     }
     option.was_acquired |= theirs.was_acquired;
+    option.is_ephemeral = lock_is_ephemeral(sandbox) && theirs.is_ephemeral;
     /* This entry may have granted the lock. */
     rv = apply_raise_epochs(apply, sandbox->epoch);
     if (rv == 0 && received->has_run && !sandbox->is_restoring) {
@@ -152,6 +155,23 @@ void apply_restored_lock(struct apply *apply, struct sandbox *sandbox,
 }
 
 /* --- Recoveries ----------------------------------------------------------- */
+
+/* They have no state to lose, so they end even if their replicas are lost. */
+void apply_recover_ephemeral_locks(struct apply *apply)
+{
+    const struct registry *registry = &apply->machine->registry;
+    const struct sandbox *next =
+        records_from(registry, RECORDS_LOCKS, bytes_of(NULL, 0));
+
+    while (next != NULL) {
+        struct sandbox *sandbox = registry_sandbox(registry, next->id);
+
+        next = records_after(registry, RECORDS_LOCKS, sandbox->id);
+        if (lock_is_ephemeral(sandbox)) {
+            apply_remove_sandbox(apply, sandbox);
+        }
+    }
+}
 
 /* A restore continues after RESUME, under a new epoch. */
 int apply_recover_lock(struct apply *apply, struct sandbox *sandbox,

@@ -8,12 +8,15 @@
  *             │ └─UNLOCK: lost─> │ FAILED: RETRY
  *             └──────LOCK────────┘
  *
+ *   LOCK_EPHEMERAL of an absent id ──> LOCKED ──UNLOCK──> removed  (version 9)
+ *
  * A write without an epoch takes a short lock too. It is refused once the id
  * was acquired, because between two holders the state is still theirs. */
 #include "base/ensure.h"
 #include "base/err.h"
 #include "command/apply.h"
 #include "command/backup_record.h"
+#include "command/modes.h"
 #include "registry/iterator.h"
 #include "registry/kept_states.h"
 #include "registry/locks.h"
@@ -27,6 +30,7 @@ bool apply_misuses_lock(const struct apply *apply)
 {
     static const bool is_allowed[COMMAND_TYPES_END] = {
         [COMMAND_LOCK] = true,
+        [COMMAND_LOCK_EPHEMERAL] = true,
         [COMMAND_UNLOCK] = true,
         [COMMAND_SAVED] = true,
         [COMMAND_STOP] = true,
@@ -178,13 +182,14 @@ static int lock(struct apply *apply, struct sandbox *sandbox,
     return rv;
 }
 
-int apply_lock(struct apply *apply)
+static int grant(struct apply *apply, bool is_ephemeral)
 {
     const struct command *command = apply->command;
     const struct lock_option option = {.ttl_ms = command->lock.ttl_ms,
                                        .holder = command->lock.holder,
                                        .was_acquired =
-                                           command->lock.is_acquisition != 0};
+                                           command->lock.is_acquisition != 0,
+                                       .is_ephemeral = is_ephemeral};
     struct sandbox *sandbox =
         registry_sandbox(&apply->machine->registry, command->id);
     int rv =
@@ -203,6 +208,24 @@ int apply_lock(struct apply *apply)
     return lock(apply, sandbox, &option, command->lock.rf);
 }
 
+int apply_lock(struct apply *apply)
+{
+    return grant(apply, false);
+}
+
+/* If the id may have a state, removing its record would delete that. */
+int apply_lock_ephemeral(struct apply *apply)
+{
+    const struct command *command = apply->command;
+
+    if (command->lock.is_acquisition == 0) {
+        return ERR_BADARG;
+    }
+    return grant(apply,
+                 registry_presence(&apply->machine->registry, command->id,
+                                   command->checked) == PRESENCE_ABSENT);
+}
+
 int apply_lock_for_nobody(struct apply *apply, struct sandbox *sandbox)
 {
     struct lock_option option = lock_option_of(sandbox->options);
@@ -211,11 +234,37 @@ int apply_lock_for_nobody(struct apply *apply, struct sandbox *sandbox)
     return apply_take_lock(apply, sandbox, &option);
 }
 
+/* A record that has a state, or is about to get one, stops being ephemeral.
+ * Before version 9 a restore or a merge drops the mark, as older members do. */
 int apply_take_lock(struct apply *apply, struct sandbox *sandbox,
                     const struct lock_option *option)
 {
+    struct lock_option taken = *option;
+
     ensure(sandbox->is_lock);
-    return lock(apply, sandbox, option, 0);
+    if (sandbox->has_state || sandbox->is_restoring ||
+        !apply_has_version(apply, COMMAND_VERSION_9)) {
+        taken.is_ephemeral = false;
+    }
+    return lock(apply, sandbox, &taken, 0);
+}
+
+/* A merge or a final backup seals all records. If the cluster continues
+ * afterwards, its locks get new epochs. */
+bool apply_never_stored(const struct apply *apply,
+                        const struct sandbox *sandbox)
+{
+    return lock_is_ephemeral(sandbox) &&
+           sandbox->epoch == sandbox->created_epoch &&
+           sandbox->replica_set == 0 && sandbox->next == NULL &&
+           mode_may_place(apply->machine);
+}
+
+bool command_may_unlock(const struct command_machine *machine,
+                        const struct sandbox *sandbox)
+{
+    return (!mode_is_merging(machine) && !mode_is_restoring(machine)) ||
+           !lock_is_ephemeral(sandbox);
 }
 
 void apply_end_lock(struct apply *apply, struct sandbox *sandbox)
@@ -229,6 +278,11 @@ int apply_release_lock(struct apply *apply, struct sandbox *sandbox)
 {
     struct lock_option option;
 
+    if (lock_is_ephemeral(sandbox)) {
+        ensure(!sandbox->is_restoring);
+        apply_remove_sandbox(apply, sandbox);
+        return 0;
+    }
     if (!sandbox->is_restoring) {
         apply_end_lock(apply, sandbox);
         return 0;
@@ -271,6 +325,9 @@ int apply_unlock(struct apply *apply)
     }
     if (command->lock.is_lost != 0) {
         return apply_lose_lock_state(apply, sandbox);
+    }
+    if (!command_may_unlock(apply->machine, sandbox)) {
+        return ERR_BUSY;
     }
     return sandbox->status == SANDBOX_LOCKED
                ? apply_release_lock(apply, sandbox)

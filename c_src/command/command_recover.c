@@ -173,6 +173,7 @@ int apply_recover(struct apply *apply)
     while ((worker = find_leased(&machine->registry)) != NULL) {
         ensure(apply_end_lease(&at_once, worker));
     }
+    apply_recover_ephemeral_locks(apply);
     rv = adopt_all(apply);
     rv = rv == 0 ? apply_recover_copies(apply) : rv;
     rv = rv == 0 ? apply_recover_evicted(apply) : rv;

@@ -129,8 +129,12 @@ bool apply_recall(struct apply *apply, struct session **ret_session)
  * against a newer configuration. */
 static bool is_tried_again(const struct command *command, int rv)
 {
-    if (rv == ERR_EVICTED || (command->type == COMMAND_LOCK && rv != 0)) {
+    if (rv == ERR_EVICTED) {
         return true;
+    }
+    if (command->type == COMMAND_LOCK ||
+        command->type == COMMAND_LOCK_EPHEMERAL) {
+        return rv != 0;
     }
     if (command->type == COMMAND_CONFIGURE) {
         return rv == ERR_STALE_VERSION;

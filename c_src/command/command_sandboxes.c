@@ -34,9 +34,10 @@
 #include "registry/sleeping.h"
 #include "registry/tables.h"
 
-static void remove_sandbox(struct apply *apply, struct sandbox *sandbox)
+void apply_remove_sandbox(struct apply *apply, struct sandbox *sandbox)
 {
     struct worker *owner = sandbox->worker;
+    bool was_never_stored = apply_never_stored(apply, sandbox);
 
     apply_end_grant(apply, sandbox->epoch);
     if (sandbox->next != NULL) {
@@ -48,7 +49,7 @@ static void remove_sandbox(struct apply *apply, struct sandbox *sandbox)
     registry_take_sandbox(&apply->machine->registry, sandbox);
     apply->result->sandbox = NULL;
     apply->result->worker = owner;
-    apply_emit_sandbox(apply, EVENT_REMOVED, sandbox, owner);
+    apply_emit_removed(apply, sandbox, owner, was_never_stored);
     registry_free_sandbox(sandbox);
 }
 
@@ -67,7 +68,7 @@ void apply_lose_owner(struct apply *apply, struct sandbox *sandbox)
     struct worker *owner = sandbox->worker;
 
     if (sandbox->status == SANDBOX_STOPPING) {
-        remove_sandbox(apply, sandbox);
+        apply_remove_sandbox(apply, sandbox);
         return;
     }
     if (registry_serves_early(sandbox)) {
@@ -171,7 +172,7 @@ int apply_claim(struct apply *apply)
         return rv;
     }
     if (sandbox != NULL && releases_has_ended(sandbox)) {
-        remove_sandbox(apply, sandbox);
+        apply_remove_sandbox(apply, sandbox);
         sandbox = NULL;
         if (!apply_may_grant(apply)) {
             return ERR_BUSY;
@@ -361,7 +362,7 @@ int apply_failed(struct apply *apply)
         return rv;
     }
     if (sandbox->status == SANDBOX_STOPPING) {
-        remove_sandbox(apply, sandbox);
+        apply_remove_sandbox(apply, sandbox);
         return 0;
     }
     /* A halt ends a move. A restore starts even a halted sandbox. */
@@ -389,7 +390,7 @@ int apply_stop(struct apply *apply)
         return ERR_IN_USE;
     }
     if (sandbox->worker == NULL) {
-        remove_sandbox(apply, sandbox);
+        apply_remove_sandbox(apply, sandbox);
         return 0;
     }
     apply->result->sandbox = sandbox;
@@ -434,7 +435,7 @@ int apply_stopped(struct apply *apply)
     }
     if (sandbox->status == SANDBOX_STOPPING ||
         reason_is_normal(apply->command->report.reason)) {
-        remove_sandbox(apply, sandbox);
+        apply_remove_sandbox(apply, sandbox);
         return 0;
     }
     if (sandbox->is_moving) {
@@ -482,7 +483,7 @@ int apply_return(struct apply *apply)
         return rv;
     }
     if (sandbox->status == SANDBOX_STOPPING) {
-        remove_sandbox(apply, sandbox);
+        apply_remove_sandbox(apply, sandbox);
         return 0;
     }
     /* With another reason it may lack its last state, or an answer. */

@@ -228,6 +228,9 @@
     /* The lock EPOCH was released, or has expired. */                         \
     ROW(UNLOCK, 94, 8, unlock, (ID, EPOCH, LOCK_LOST), NOTHING, ENDS)          \
     /* After RECOVER: locks may be granted again. */                           \
-    ROW(RESUME_LOCKS, 95, 8, resume_locks, (EPOCH), NOTHING, ENDS)
+    ROW(RESUME_LOCKS, 95, 8, resume_locks, (EPOCH), NOTHING, ENDS)             \
+    /* LOCK. If the id is absent, its record is removed when the lock ends. */ \
+    ROW(LOCK_EPHEMERAL, 96, 9, lock_ephemeral, (ID, LOCK_TERMS, REPLICAS),     \
+        NOTHING, CREATES)
 
 #endif

@@ -317,6 +317,16 @@ void exits_monitor(struct delivery *delivery)
     }
 }
 
+/* erpc removes its monitor after a timeout, and so does the caller's exit. */
+static void unwatch(struct delivery *delivery, struct call *call)
+{
+    if (call->kind == CALL_SPAWN && call->is_monitored && !call->is_linked) {
+        delivery->event->type = INBOX_UNWATCHED;
+        delivery->event->owner = call->owner;
+    }
+    call->is_monitored = false;
+}
+
 void exits_demonitor(struct delivery *delivery)
 {
     const struct control *control = delivery->control;
@@ -332,7 +342,7 @@ void exits_demonitor(struct delivery *delivery)
     }
     if (is_caller(delivery, target.process) &&
         bytes_equal(target.process->call->tag, control->reference)) {
-        target.process->call->is_monitored = false;
+        unwatch(delivery, target.process->call);
         return;
     }
     relation = relations_find(delivery->inbox, delivery->peer,

@@ -142,9 +142,11 @@ enum inbox_event_type {
     INBOX_EXIT,    /* an exit signal for process 1: event.from, event.reason */
     INBOX_RESULT,  /* the result of a call that this member made:
                       event.reference, .outcome, .message */
-    INBOX_CANCEL,  /* a signal has ended a copied call, and the processes that
-                      watch it were told: event.owner; the caller still has to
-                      free it */
+    INBOX_UNWATCHED, /* the caller of a copied erpc call has given up, so it
+                        won't get the result: event.owner */
+    INBOX_CANCEL,    /* a signal has ended a copied call, and the processes that
+                        watch it were told: event.owner; the caller still has to
+                        free it */
 };
 
 /* An event. Only the fields that its type names are set. */

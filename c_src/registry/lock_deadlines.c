@@ -13,6 +13,11 @@ uint64_t lock_deadlines_duration_ms(uint32_t ttl_ms)
     return ((uint64_t)ttl_ms * 103 + 99) / 100;
 }
 
+uint64_t lock_deadlines_at_least_ms(uint64_t measured_ms)
+{
+    return measured_ms * 100 / 103;
+}
+
 void lock_deadlines_lead(struct lock_deadlines *deadlines, uint64_t term,
                          uint64_t now_ms)
 {

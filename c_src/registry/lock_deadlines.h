@@ -23,6 +23,10 @@ struct lock_deadlines {
 /* Returns the time for which a leader keeps a lock of this `ttl`. */
 uint64_t lock_deadlines_duration_ms(uint32_t ttl_ms);
 
+/* Returns the time that has surely passed on any clock, while this much has
+ * passed on the clocks of members. */
+uint64_t lock_deadlines_at_least_ms(uint64_t measured_ms);
+
 /* Notes that this member leads in `term`, and has applied the entries of
  * earlier leaders. Only a new term restarts the deadlines. */
 void lock_deadlines_lead(struct lock_deadlines *deadlines, uint64_t term,

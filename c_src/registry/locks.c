@@ -7,6 +7,7 @@
 #include "base/numbers.h"
 #include "etf/build.h"
 #include "etf/term.h"
+#include "etf/utf8.h"
 #include "registry/iterator.h"
 #include "registry/options.h"
 #include "registry/records.h"
@@ -71,7 +72,8 @@ struct lock_option lock_option_of(struct bytes options)
     return (struct lock_option){
         .ttl_ms = (uint32_t)u64_max(ttl_ms, LOCK_TTL_MS_MIN),
         .holder = term_get(lock, "holder"),
-        .was_acquired = term_get_bool(lock, "was_acquired")};
+        .was_acquired = term_get_bool(lock, "was_acquired"),
+        .is_ephemeral = term_get_bool(lock, "ephemeral")};
 }
 
 int lock_put_options(struct bytes present, const struct lock_option *option,
@@ -91,6 +93,9 @@ int lock_put_options(struct bytes present, const struct lock_option *option,
     pair_u64(&lock, "ttl", option->ttl_ms);
     pair_optional_raw(&lock, "holder", option->holder);
     pair_bool(&lock, "was_acquired", option->was_acquired);
+    if (option->is_ephemeral) {
+        pair_bool(&lock, "ephemeral", true);
+    }
     rv = buf_error(&changes);
     rv = rv == 0 ? options_merge(present, buf_bytes(&changes), out) : rv;
     buf_close(&changes);
@@ -113,6 +118,43 @@ bool lock_is_held(const struct sandbox *sandbox)
 {
     return sandbox->status == SANDBOX_LOCKED && !lock_only_restores(sandbox) &&
            lock_option_of(sandbox->options).was_acquired;
+}
+
+bool lock_is_ephemeral(const struct sandbox *sandbox)
+{
+    return sandbox->status == SANDBOX_LOCKED &&
+           lock_option_of(sandbox->options).is_ephemeral;
+}
+
+/* A list with a control character is more likely a list of numbers. */
+static bool is_printable(uint64_t c)
+{
+    return (c >= 0x20 && c < 0x7f) || c >= 0xa0;
+}
+
+struct bytes lock_readable_holder(struct bytes holder, struct buf *ret_room)
+{
+    struct term_iterator characters = term_elements(holder);
+    uint8_t text[2 * LOCK_HOLDER_SIZE_MAX + UTF8_SIZE_MAX];
+    size_t size = 0;
+
+    buf_init(ret_room, 2 * sizeof(text));
+    while (term_next(&characters)) {
+        uint64_t c = term_u64(characters.value);
+        size_t count = is_printable(c) && size + UTF8_SIZE_MAX <= sizeof(text)
+                           ? utf8_encode(c, text + size)
+                           : 0;
+
+        if (count == 0) {
+            return holder;
+        }
+        size += count;
+    }
+    if (characters.error != 0 || size == 0) {
+        return holder;
+    }
+    etf_put_binary(ret_room, bytes_of(text, size));
+    return buf_error(ret_room) == 0 ? buf_bytes(ret_room) : holder;
 }
 
 struct lock *registry_lock(const struct registry *registry, struct bytes id)

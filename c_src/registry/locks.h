@@ -6,7 +6,11 @@
  *   SLEEPING <──unlock── LOCKED ──its state is lost──> FAILED
  *       └──lock, with a new epoch──┘
  *
- * Each record that is LOCKED has a `struct lock`. */
+ * Each record that is LOCKED has a `struct lock`.
+ *
+ * An ephemeral lock has no state, and its record is removed when it ends. It
+ * names replicas like any record, so that it can move into a database or
+ * receive a state. But on the members' disks nothing is stored for it. */
 #ifndef QUORATE_REGISTRY_LOCKS_H
 #define QUORATE_REGISTRY_LOCKS_H
 
@@ -15,7 +19,8 @@
 #include "registry/registry.h"
 
 enum {
-    LOCKS_SINCE = 8, /* the cluster version */
+    LOCKS_SINCE = 8,       /* the cluster version */
+    LOCK_QUEUES_SINCE = 9, /* `wait` and `ephemeral` */
     LOCKS_HELD_MAX = 100000,
     LOCK_TTL_MS_MIN = 1000,
     LOCK_TTL_MS_DEFAULT = 10000,
@@ -28,6 +33,7 @@ struct lock_option {
     uint32_t ttl_ms;
     struct bytes holder; /* raw term, for people; borrowed */
     bool was_acquired;   /* ever; then only holders may write the state */
+    bool is_ephemeral;   /* counts only while it is LOCKED */
 };
 
 struct lock {
@@ -37,6 +43,9 @@ struct lock {
     struct heap_node check; /* when to look at the deadline; begins as 0 */
     uint64_t renewed_ms;    /* 0: the lock is new to this member */
     bool is_sealed;         /* this member knows that the seal was completed */
+    bool is_sealing;        /* a seal of this member is in progress */
+    uint8_t seal_timeouts;  /* in a row, although the replicas were there */
+    bool is_ending;         /* this member has proposed its UNLOCK */
 };
 
 void locks_init(struct registry *registry, uint64_t seed);
@@ -66,6 +75,13 @@ bool lock_only_restores(const struct sandbox *sandbox);
 /* Returns whether a holder may rely on a record's lock. A write without an
  * epoch was promised no time. */
 bool lock_is_held(const struct sandbox *sandbox);
+
+/* Returns whether a record is locked, and will be removed when that ends. */
+bool lock_is_ephemeral(const struct sandbox *sandbox);
+
+/* Returns a holder for people: an Erlang string becomes a binary in `ret_room`,
+ * which the caller closes in any case. */
+struct bytes lock_readable_holder(struct bytes holder, struct buf *ret_room);
 
 /* Returns the lock of a record, or NULL if it isn't LOCKED. */
 struct lock *registry_lock(const struct registry *registry, struct bytes id);

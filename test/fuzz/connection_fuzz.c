@@ -228,6 +228,9 @@ static void handle(struct member *member, struct connection *connection,
     case INBOX_CANCEL:
         cancel(member, event->owner);
         break;
+    case INBOX_UNWATCHED:
+        ensure(event->owner != NULL);
+        break;
     case INBOX_MESSAGE:
         ensure(event->message.size > 0);
         if ((step & STEP_OWN) != 0 && event->from.size > 0) {

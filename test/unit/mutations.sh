@@ -198,6 +198,24 @@ try no_second_pass c_src/node/states/repair/catch_up.c '/up->again_ms = up->sett
     node/states/transfer_test a_write_that_ends_after_the_pass_is_caught_up
 try final_seal_shares_an_epoch c_src/node/backups/export.c 's/sandbox->epoch + 1/0/' \
     node/locks/sealing_test a_final_backup_fences_a_lock_of_its_own_entry
+try creation_precedes_the_beginning c_src/node/calls/routes.c 's/parts_delay_creations(node)/false/' \
+    node/locks/troubles_test a_waiting_standby_gets_an_epoch_from_the_clock
+try unjoined_member_denies_a_lock c_src/node/locks/waiting.c 's/node_may_miss_epochs(node)/false/' \
+    node/locks/troubles_test an_unjoined_member_denies_no_lock
+try unjoined_member_denies_a_state c_src/node/states/replicator/states.c \
+    's/node_may_miss_epochs(node)/false/' node/locks/troubles_test an_unjoined_member_denies_no_lock
+try full_log_keeps_standbys c_src/node/locks/waiting.c 's/ && !consensus_is_full(node)//' \
+    node/locks/troubles_test a_full_follower_sends_its_standbys_away
+try expired_lock_is_granted c_src/node/locks/holders.c 's/if (!still_lasts/if (false \&\& !still_lasts/' \
+    node/locks/troubles_test a_lock_that_expires_in_its_seal_is_not_granted
+try seal_has_a_fixed_time c_src/node/locks/sealing.c 's/(uint64_t)SLOW_MS <</(uint64_t)0 <</' \
+    node/locks/troubles_test a_slow_seal_before_the_expiry_completes
+try waiter_is_overtaken c_src/node/locks/taking.c 's/|| queues_have_earlier(node, request)//' \
+    node/locks/queues_test a_call_without_wait_does_not_overtake
+try cancel_stays_at_the_member c_src/node/calls/long_polls.c 's/request->passed_to != 0/false/' \
+    node/locks/queues_test waiters_that_are_gone_leave_the_queue
+try old_waiter_keeps_its_id c_src/node/locks/taking.c 's/if (has_outlived_id/if (false \&\& has_outlived_id/' \
+    node/locks/queues_test an_old_waiter_gets_its_turn
 try first_attempt_outlives_its_term c_src/node/calls/routes.c \
     's/request->forward_term == consensus_term(node)/true/' \
     node/calls/requests_test a_forwarded_call_of_an_earlier_term_has_no_effect

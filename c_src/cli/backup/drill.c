@@ -62,6 +62,12 @@ static bool is_same_record(const struct backup_record *a,
            a->sandbox.is_pinned == b->sandbox.is_pinned;
 }
 
+/* An ephemeral lock has no state, and vanishes when it expires. */
+static uint64_t count_lasting(const struct import *import)
+{
+    return import->sandboxes - import->ephemeral_locks + import->copies;
+}
+
 static int compare(void *arg, const struct exported *exported)
 {
     struct drill *drill = (struct drill *)arg;
@@ -72,8 +78,11 @@ static int compare(void *arg, const struct exported *exported)
     if (rv != 0 && rv != ERR_NOT_FOUND) {
         return rv;
     }
+    if (rv == 0 && backup_is_ephemeral(found)) {
+        return 0;
+    }
     backup_progress(drill->job, "compared", ++drill->compared,
-                    drill->import.sandboxes + drill->import.copies);
+                    count_lasting(&drill->import));
     if (rv == 0 && exported->outcome == EXPORT_READ) {
         const struct digest digest =
             crypto_sha256(exported->state, bytes_of(NULL, 0));
@@ -114,10 +123,10 @@ static int restore_and_compare(struct drill *drill,
         rv = backup_export(session, manifest_range(&import->reader.manifest, i),
                            &exporter);
     }
-    if (rv == 0 && drill->compared != import->sandboxes + import->copies) {
+    if (rv == 0 && drill->compared != count_lasting(import)) {
         return backup_fail(drill->job, ERR_CORRUPT,
                            "only %" PRIu64 " of %" PRIu64 " states came back",
-                           drill->compared, import->sandboxes + import->copies);
+                           drill->compared, count_lasting(import));
     }
     return rv;
 }

@@ -229,6 +229,7 @@ static int count_part(void *arg, size_t part)
             import->copies += is_due;
         } else {
             import->sandboxes++;
+            import->ephemeral_locks += is_due && backup_is_ephemeral(&record);
             selection->lacks_prefix &=
                 !backup_has_prefix(import->job, record.id);
             if (!is_due) {
@@ -252,6 +253,7 @@ int import_select(struct import *import)
                             &index);
     }
     import->sandboxes = import->copies = import->erased = 0;
+    import->ephemeral_locks = 0;
     rv = rv != 0 ? rv : import_each_part(import, count_part, &selection);
     return rv == 0 && local->prefix != NULL && selection.lacks_prefix
                ? backup_fail(job, ERR_NOT_FOUND,

@@ -27,6 +27,7 @@ struct import {
     /* The results. */
     uint64_t done; /* entries that were written */
     uint64_t sandboxes;
+    uint64_t ephemeral_locks; /* among those */
     uint64_t copies;
     uint64_t erased;  /* of both, left out */
     uint64_t earlier; /* of both, imported by an interrupted restore */

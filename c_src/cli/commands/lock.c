@@ -3,6 +3,7 @@
 #include "cli/client/client.h"
 #include "cli/commands.h"
 #include "cli/output/refusal.h"
+#include "registry/locks.h"
 #include "settings/value.h"
 
 #include <inttypes.h>
@@ -19,11 +20,15 @@ static const struct advice advice[] = {
 /* A holder is any term, and cell_value() would show only a tuple's tag. */
 static void cell_holder(struct buf *text, struct bytes row, const char *path)
 {
-    if (term_has_type(cell_get(row, path), ETF_TUPLE)) {
-        cell_json(text, row, path);
+    struct buf room;
+    struct bytes holder = lock_readable_holder(cell_get(row, path), &room);
+
+    if (term_has_type(holder, ETF_TUPLE)) {
+        cell_json(text, holder, "");
     } else {
-        cell_value(text, row, path);
+        cell_value(text, holder, "");
     }
+    buf_close(&room);
 }
 
 static const struct column columns[] = {

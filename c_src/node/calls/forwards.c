@@ -3,8 +3,10 @@
  *
  *   forward ──▶ the leader          with the call's request id, and the term
  *   ◀── forwarded: the result       in which the receiver leads
- *   ◀── not_taken: ask the next leader */
+ *   ◀── not_taken: ask the next leader
+ *   cancel ──▶ nobody waits for it any more (long_polls.c) */
 #include "base/err.h"
+#include "base/numbers.h"
 #include "etf/build.h"
 #include "etf/match.h"
 #include "node/calls/internal.h"
@@ -15,7 +17,8 @@ static uint64_t time_left_ms(const struct node *node,
                              const struct request *request)
 {
     return request->deadline.key > node->now_ms
-               ? request->deadline.key - node->now_ms
+               ? u64_min(request->deadline.key - node->now_ms,
+                         request->api.timeout_ms)
                : 1;
 }
 
@@ -167,13 +170,16 @@ static int make_request(struct node *node, const struct forward *forward,
         return rv;
     }
     source.function = api_lookup(forward->module, forward->function, arity);
-    if (source.function == NULL || forward->timeout_ms > API_TIMEOUT_MS_MAX) {
+    if (source.function == NULL) {
         return ERR_MALFORMED;
     }
     buf_init(&why, WHY_SIZE_MAX);
     rv = request_new(node, &source, &why, ret_request);
     buf_close(&why);
-    if (rv == 0 && !is_for_leader(node, &(*ret_request)->api)) {
+    if (rv == 0 &&
+        (!is_for_leader(node, &(*ret_request)->api) ||
+         forward->timeout_ms >
+             u64_max((*ret_request)->api.timeout_ms, API_TIMEOUT_MS_MAX))) {
         request_drop(node, *ret_request);
         rv = ERR_MALFORMED;
     }

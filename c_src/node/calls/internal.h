@@ -65,6 +65,9 @@ struct calls {
     uint64_t routed_leader;     /* and its member id */
     struct list waiting_leader; /* struct request; no leader is known */
     struct list unrecorded;     /* struct request; waiting for the audit log */
+    struct map long_polls;      /* long_polls.c: those that can be cancelled */
+    uint32_t long_poll_count;
+    struct list abandoned; /* struct request, by `link_node`; to be dropped */
 };
 
 /* The function and arguments of a new request. */
@@ -224,6 +227,19 @@ bool lock_ids_refuse(const struct api_request *api,
                      const struct sandbox *sandbox);
 bool lock_ids_refuse_loaded(const struct node *node,
                             const struct api_request *api);
+
+/* long_polls.c. long_polls_abandon() ignores other calls. long_polls_turn()
+ * frees the abandoned ones, and cancels them at the leader. */
+bool request_is_long_poll(const struct request *request);
+void long_polls_abandon(struct node *node, struct request *request);
+void long_polls_turn(struct node *node);
+void long_polls_forget(struct node *node, struct request *request);
+void long_polls_caller_down(struct node *node, struct link *link,
+                            const struct inbox_event *event);
+void long_polls_unwatched(struct node *node, struct link *link,
+                          const struct inbox_event *event);
+int long_polls_receive_cancel(struct node *node, struct link *link,
+                              struct bytes body, struct blob *shared) MUST_USE;
 
 /* evicted_reads.c. If a read can't begin, none is wanted any more. */
 bool evicted_read_is_wanted(const struct request *request);

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Refuses calls for sandboxes if their id is that of a lock (registry/locks.h).
+ * Refuses calls whose id is that of a lock (registry/locks.h), unless their row
+ * in api/function_table.h accepts locks.
  * Libraries wake a sandbox that sleeps, and wait for one whose status they
  * don't know, so they must never see such a record. */
 #include "node/calls/internal.h"
@@ -7,31 +8,8 @@
 bool lock_ids_refuse(const struct api_request *api,
                      const struct sandbox *sandbox)
 {
-    static const bool is_for_sandboxes[API_TYPES] = {
-        [API_SANDBOX] = true,
-        [API_SPECIFICATION] = true,
-        [API_CREATE_SANDBOX] = true,
-        [API_ENSURE_SANDBOX] = true,
-        [API_CHANGE_SANDBOX] = true,
-        [API_MOVE_SANDBOX] = true,
-        [API_SCHEDULE_CHECKPOINTS] = true,
-        [API_CHECKPOINT_NOW] = true,
-        [API_PIN] = true,
-        [API_UNPIN] = true,
-        [API_SLEEP] = true,
-        [API_WAKE] = true,
-        [API_EXPLAIN] = true,
-        [API_ENFORCE_ISOLATION] = true,
-        [API_SET_CODE_POLICY] = true,
-        [API_WRITE_CHAIN] = true,
-        [API_DELETE_STATE] = true,
-        [API_STATE_HISTORY] = true,
-        [API_REVERT_STATE] = true,
-        [API_TIMERS] = true,
-        [API_RESOLVE_DUPLICATES] = true,
-    };
-
-    return sandbox != NULL && sandbox->is_lock && is_for_sandboxes[api->type];
+    return sandbox != NULL && sandbox->is_lock &&
+           (api->function->options & API_ACCEPTS_LOCKS) == 0;
 }
 
 bool lock_ids_refuse_loaded(const struct node *node,

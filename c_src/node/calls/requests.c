@@ -33,6 +33,7 @@ static void request_free(struct node *node, struct request *request)
     if (request->forget != NULL) {
         request->forget(node, request);
     }
+    long_polls_forget(node, request);
     list_remove(&request->link_node);
     list_remove(&request->queue);
     list_remove(&request->start_link);
@@ -81,17 +82,20 @@ size_t requests_size(const struct node *node)
     return node->calls->request_bytes;
 }
 
-/* Such a call is meant to wait, so it is neither slow, nor has it failed at its
- * timeout. */
-static bool is_long_poll(const struct request *request)
+/* A long poll is meant to wait, so it is never slow. */
+static bool is_slow(const struct node *node, const struct request *request)
 {
-    return request->api.type == API_AWAIT_UNLOCK;
+    return node->now_ms >=
+               request->trace.began_ms + node->settings->trace_slow_ms &&
+           !request_is_long_poll(request);
 }
 
 void request_finish(struct node *node, struct request *request)
 {
     struct call_result result;
     struct link *link = request->link;
+    /* Its timeout is no failure. */
+    bool only_watches = request->api.type == API_AWAIT_UNLOCK;
 
     if (evicted_takes_back(node, request)) {
         return;
@@ -107,18 +111,19 @@ void request_finish(struct node *node, struct request *request)
     if (request->entry != NULL) {
         audited_finish(node, request);
     }
-    if (!is_long_poll(request) &&
+    if (!only_watches &&
         (request->trace.parent.is_sampled || traces_may_be_error(node) ||
-         node->now_ms >=
-             request->trace.began_ms + node->settings->trace_slow_ms)) {
+         is_slow(node, request))) {
         traces_finish(node, request);
     }
-    if (link != NULL && request->call != NULL && is_long_poll(request)) {
+    if (link != NULL && request->call != NULL && only_watches) {
         answer_send(node, link, request->call, &result);
     } else if (link != NULL && request->call != NULL) {
         answer_reply(node, link, request->call, &result);
-        histogram_count(&node->calls->durations,
-                        loop_clock_us() - request->began_us);
+        if (!request_is_long_poll(request)) {
+            histogram_count(&node->calls->durations,
+                            loop_clock_us() - request->began_us);
+        }
     } else if (link != NULL) {
         answer_forwarded(node, request);
     }
@@ -200,7 +205,11 @@ int request_enter(struct node *node, struct request *request, struct link *link,
     request->origin = members_id_of(link->inbox_peer.name);
     request->number = ++calls->request_number;
     memcpy(request->key, &request->number, sizeof(request->key));
-    request->deadline.key = node->now_ms + timeout_ms;
+    /* `waited` is counted back from the deadline, and the time of the turn may
+     * be from before a pause of this process. */
+    request->deadline.key =
+        (request->api.wait_ms > 0 ? loop_clock_ms() : node->now_ms) +
+        timeout_ms;
     request->trace.began_ms = node->now_ms;
     list_append(&link->requests, &request->link_node);
     starts_note(node, request);
@@ -501,29 +510,29 @@ void request_propose(struct node *node, struct request *request,
 /* --- The part ------------------------------------------------------------- */
 
 /* Handles the end of a spawned call by a signal: there is nobody to answer.
- * Work that has begun continues. */
+ * Work that has begun continues, except for a long poll. */
 static void cancel(struct node *node, struct link *link,
                    const struct inbox_event *event)
 {
     struct request *request = (struct request *)event->owner;
 
-    (void)node;
     (void)link;
     validation_forget(request);
     request->link = NULL;
     list_remove(&request->link_node);
+    long_polls_abandon(node, request);
 }
 
 static void link_down(struct node *node, struct link *link)
 {
     struct list *first;
 
-    (void)node;
     while ((first = list_take_first(&link->requests)) != NULL) {
         struct request *request = LIST_ENTRY(first, struct request, link_node);
 
         validation_forget(request);
         request->link = NULL;
+        long_polls_abandon(node, request);
     }
 }
 
@@ -566,6 +575,9 @@ static void open_calls(struct node *node)
     map_init(&calls->requests, node->settings->requests_max,
              rng_next(&node->rng));
     heap_init(&calls->deadlines, node->settings->requests_max);
+    map_init(&calls->long_polls, node->settings->requests_max,
+             rng_next(&node->rng));
+    list_init(&calls->abandoned);
     list_init(&calls->waiting_leader);
     list_init(&calls->waiting_entries);
     list_init(&calls->unrecorded);
@@ -583,6 +595,7 @@ static void close_calls(struct node *node)
         request_free(node, LIST_ENTRY(first, struct request, deadline));
     }
     map_close(&node->calls->requests);
+    map_close(&node->calls->long_polls);
     heap_close(&node->calls->deadlines);
 }
 
@@ -590,6 +603,7 @@ static const struct member_message messages[] = {
     {.kind = "forward", .receive = forwards_receive},
     {.kind = "forwarded", .receive = forwards_receive_result},
     {.kind = "not_taken", .receive = forwards_receive_refusal},
+    {.kind = "cancel", .receive = long_polls_receive_cancel},
     {.kind = NULL},
 };
 
@@ -600,7 +614,10 @@ const struct part calls_part = {
     .handlers = PART_HANDLERS(audited_handlers),
     .place = offsetof(struct node, calls),
     .messages = messages,
-    .inbox = {[INBOX_CALL] = receive_call, [INBOX_CANCEL] = cancel},
+    .inbox = {[INBOX_CALL] = receive_call,
+              [INBOX_UNWATCHED] = long_polls_unwatched,
+              [INBOX_CANCEL] = cancel},
+    .process_down = long_polls_caller_down,
     .open = open_calls,
     .close = close_calls,
     .tick = tick,

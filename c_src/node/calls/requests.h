@@ -12,6 +12,7 @@
  *   evicted.c     loads an evicted sandbox before a handler needs it
  *   evicted_reads.c  reads its state without loading it
  *   lock_ids.c    refuses calls for sandboxes that name a lock
+ *   long_polls.c  limits and cancels the calls that wait for a lock
  *   starts.c      answers before the log has the start of a server
  *   traces.c      records the spans of calls
  *   retries.c     repeats calls without carrying them out twice */
@@ -30,6 +31,8 @@
 struct evicted_read;
 struct execution;
 struct audit_entry;
+struct long_poll;
+struct waiter;
 
 extern const struct part calls_part;
 
@@ -74,35 +77,39 @@ struct request {
     uint64_t forward_term;     /* in which this member has accepted it */
     uint64_t origin; /* members_id_of() the calling node; 0: forwarded by an
                         older member */
-    struct consensus_read read; /* used while it waits for a read */
-    uint64_t epoch;             /* ownership that it waits for */
-    uint64_t sealed_epoch;      /* a read of a state: sealed before it began */
-    bool reads_copy;            /* ... in the copy that came with a merge */
-    bool expects_state;         /* ... which the log knew of when it began */
-    bool lacks_state;           /* ... and an earlier read has not found */
-    bool writes_state;          /* as the owner of its sandbox */
-    uint64_t checked;           /* see struct command */
-    bool has_missed;            /* it has looked for an entry before */
-    uint8_t evicted_reads;      /* how often it has got `evicted` */
-    uint8_t held_ticks;         /* for which it has waited for STARTED */
-    bool is_handled_here;       /* it is not forwarded */
-    bool replaces_spec;         /* it has proposed a specification */
-    uint32_t attempts;          /* to claim a worker, or to take a lock */
-    bool has_read_adopted;      /* acquire_lock: the state is no server's */
-    uint64_t renewal_term;      /* in which renew_lock has reached the leader */
-    bool has_renewed;           /* ... before the deadline */
-    struct request_id id;       /* for its commands; number 0: none */
-    uint64_t passed_to;         /* id of the leader; 0: not forwarded */
-    uint64_t passed_term;       /* term of that leader */
-    uint64_t refused_term;      /* last term whose leader refused it */
-    bool waits_for_sandbox;     /* in the note of a sandbox */
-    bool is_unknown;            /* may have been carried out; see retries.c */
-    bool is_settled;            /* its answer needs no deferral (parts.h) */
-    bool is_parked;             /* waits for a leader */
-    struct api_request api;     /* borrows from `args` */
-    struct bytes args; /* raw list; in `blob`, or after this structure */
-    struct blob *blob; /* held; NULL: none */
-    bool is_checking;  /* in validation.c, or waiting for it */
+    struct consensus_read read;  /* used while it waits for a read */
+    uint64_t epoch;              /* ownership that it waits for */
+    uint64_t sealed_epoch;       /* a read of a state: sealed before it began */
+    bool reads_copy;             /* ... in the copy that came with a merge */
+    bool expects_state;          /* ... which the log knew of when it began */
+    bool lacks_state;            /* ... and an earlier read has not found */
+    bool writes_state;           /* as the owner of its sandbox */
+    uint64_t checked;            /* see struct command */
+    bool has_missed;             /* it has looked for an entry before */
+    uint8_t evicted_reads;       /* how often it has got `evicted` */
+    uint8_t held_ticks;          /* for which it has waited for STARTED */
+    bool is_handled_here;        /* it is not forwarded */
+    bool replaces_spec;          /* it has proposed a specification */
+    uint32_t attempts;           /* to claim a worker, or to take a lock */
+    bool has_read_adopted;       /* acquire_lock: the state is no server's */
+    uint32_t waited_ms;          /* ... at least, until its LOCK was proposed */
+    uint64_t granted_ms;         /* ... when that was applied */
+    struct waiter *waiter;       /* ... its place in a queue; or NULL */
+    struct long_poll *long_poll; /* owned; NULL: it isn't admitted as one */
+    uint64_t renewal_term;  /* in which renew_lock has reached the leader */
+    bool has_renewed;       /* ... before the deadline */
+    struct request_id id;   /* for its commands; number 0: none */
+    uint64_t passed_to;     /* id of the leader; 0: not forwarded */
+    uint64_t passed_term;   /* term of that leader */
+    uint64_t refused_term;  /* last term whose leader refused it */
+    bool waits_for_sandbox; /* in the note of a sandbox */
+    bool is_unknown;        /* may have been carried out; see retries.c */
+    bool is_settled;        /* its answer needs no deferral (parts.h) */
+    bool is_parked;         /* waits for a leader */
+    struct api_request api; /* borrows from `args` */
+    struct bytes args;      /* raw list; in `blob`, or after this structure */
+    struct blob *blob;      /* held; NULL: none */
+    bool is_checking;       /* in validation.c, or waiting for it */
     struct execution *execution; /* execute.c; NULL: none */
     /* Called before the request is freed; may be NULL. */
     void (*forget)(struct node *node, struct request *request);
@@ -202,6 +209,12 @@ void requests_submitted(struct node *node, const struct command *command);
 /* Iterates over the requests; `position` begins with 0. For parts that look for
  * requests waiting for them. */
 struct request *requests_next(const struct node *node, size_t *position);
+
+/* Counts a call that is about to wait for a lock, and watches its caller.
+ * False: too many wait already. */
+bool long_polls_admit(struct node *node, struct request *request);
+uint32_t long_polls_count(const struct node *node);
+uint32_t long_polls_max(const struct node *node);
 
 enum { CALLS_BYTES_MAX = 512 * 1024 * 1024 /* arguments of all requests */ };
 

@@ -45,16 +45,24 @@ static bool may_have_leader_soon(const struct node *node)
  * one. */
 static void refuse(struct node *node, struct request *request)
 {
-    if (!parts_without_quorum(node, request)) {
+    if (request->is_unknown) {
+        request_fail(node, request, ERR_TIMEOUT);
+    } else if (!parts_without_quorum(node, request)) {
         request_fail(node, request, ERR_NO_QUORUM);
     }
 }
 
-/* Lets a call wait for a leader. A call that may have been carried out waits
- * until its timeout. */
+/* A call that may have been carried out waits for a leader until its timeout.
+ * That of a long poll is too far away: its caller should ask another member. */
+static bool outwaits_outage(const struct request *request)
+{
+    return request->is_unknown && !request_is_long_poll(request);
+}
+
+/* Lets a call wait for a leader. */
 static void park(struct node *node, struct request *request)
 {
-    if (!request->is_unknown && !may_have_leader_soon(node)) {
+    if (!outwaits_outage(request) && !may_have_leader_soon(node)) {
         refuse(node, request);
         return;
     }
@@ -197,6 +205,24 @@ void request_read(struct node *node, struct request *request)
     consensus_read(node, &request->read);
 }
 
+static bool is_creation(const struct node *node, const struct api_request *api)
+{
+    enum command_type command = handler_of(node, api)->command;
+
+    return command == COMMAND_CLAIM || command == COMMAND_REGISTER ||
+           command == COMMAND_LOCK || api->type == API_BACKUP_IMPORT;
+}
+
+static void lead(struct node *node, struct request *request)
+{
+    if (command_may_begin(&node->machine) && is_creation(node, &request->api) &&
+        parts_delay_creations(node)) {
+        park(node, request);
+    } else {
+        handler_of(node, &request->api)->lead(node, request);
+    }
+}
+
 /* Continues a repeated call, after everything was applied that the log had when
  * the call arrived. */
 static void lead_again(struct node *node, struct request *request)
@@ -204,7 +230,7 @@ static void lead_again(struct node *node, struct request *request)
     if (!retries_answer(node, request)) {
         request->is_unknown = false;
         request->attempts = 0;
-        handler_of(node, &request->api)->lead(node, request);
+        lead(node, request);
     }
 }
 
@@ -302,7 +328,7 @@ static void start_as_leader(struct node *node, struct request *request)
     } else if (consensus_has_quorum(node) && !mode_is_merging(&node->machine)) {
         if (!evicted_holds(node, request, request_start) &&
             !starts_hold(node, request)) {
-            handler_of(node, &request->api)->lead(node, request);
+            lead(node, request);
         }
     } else {
         park(node, request);
@@ -415,6 +441,11 @@ void request_start(struct node *node, struct request *request)
     }
     if (cannot_hold_work(node, &request->api)) {
         request_fail(node, request, ERR_UNSUPPORTED);
+        return;
+    }
+    if (request->api.wait_ms > 0 && !long_polls_admit(node, request)) {
+        request_fail(node, request,
+                     request->is_unknown ? ERR_TIMEOUT : ERR_BUSY);
         return;
     }
     if (awaits_database(node, request) || answers_early(node, request)) {
@@ -536,7 +567,7 @@ static void start_parked(struct node *node)
         if (has_leader && consensus_term(node) > request->refused_term) {
             request->is_parked = false;
             request_start(node, request);
-        } else if (!request->is_unknown && !may_wait) {
+        } else if (!outwaits_outage(request) && !may_wait) {
             refuse(node, request);
         } else {
             list_append(&node->calls->waiting_leader, first);
@@ -550,6 +581,7 @@ void requests_turn(struct node *node)
     uint64_t term = consensus_term(node);
 
     audited_turn(node);
+    long_polls_turn(node);
     if (leader == 0 || (leader == node->calls->routed_leader &&
                         term == node->calls->routed_term)) {
         return;

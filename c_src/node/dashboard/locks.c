@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * /api/locks: a page of quorum_manager:locks(). */
+#include "registry/locks.h"
+
 #include "api/results.h"
 #include "base/err.h"
 #include "node/dashboard/internal.h"
@@ -14,9 +16,13 @@ static void put_lock(struct node *node, const struct sandbox *lock,
                      struct buf *body)
 {
     struct buf *row = result_begin(node);
+    struct buf room;
     int rv;
 
-    results_put_listed_lock(row, lock);
+    results_put_lock_with(
+        row, lock,
+        lock_readable_holder(lock_option_of(lock->options).holder, &room));
+    buf_close(&room);
     rv = buf_error(row);
     body->error = rv != 0 ? rv : json_put_term(body, buf_bytes(row));
     result_end(node);

@@ -84,7 +84,9 @@ static void dispatch(struct node *node, struct link *link,
 {
     const struct part *part = node->links->inbox_parts[event->type];
 
-    if (part != NULL) {
+    if (event->type == INBOX_DOWN) {
+        parts_process_down(node, link, event); /* several parts monitor */
+    } else if (part != NULL) {
         part->inbox[event->type](node, link, event);
     }
 }

@@ -3,7 +3,8 @@
  *
  * An acquisition may have been interrupted in its seal. The promises that it
  * left could block reads until the next acquisition (state/README.md), so a
- * lock that isn't known to be sealed is sealed again before it expires. */
+ * lock that isn't known to be sealed is sealed again before it expires. The
+ * record of an ephemeral lock is removed, so nobody reads it afterwards. */
 #include "base/err.h"
 #include "base/numbers.h"
 #include "node/locks/internal.h"
@@ -32,13 +33,16 @@ bool expiry_leads(struct node *node, uint64_t *ret_now_ms)
 /* Only this leader knows that the deadline has passed, and only in this term.
  * So the command is proposed here, and never submitted to another leader, which
  * may have accepted a renewal. */
-static void propose_expiry(struct node *node, const struct sandbox *sandbox)
+static void propose_expiry(struct node *node, struct lock *lock)
 {
+    const struct sandbox *sandbox = lock->sandbox;
     const struct command command = {
         .type = COMMAND_UNLOCK, .id = sandbox->id, .epoch = sandbox->epoch};
 
     if (consensus_propose(node, &command, NULL, NULL) != 0) {
         node->counters.dropped_commands++;
+    } else {
+        taking_follow(node, lock);
     }
 }
 
@@ -73,14 +77,18 @@ static bool may_seal(const struct node *node)
 static void seal_again(struct node *node, struct lock *lock, uint64_t now_ms)
 {
     struct registry *registry = &node->machine.registry;
+    uint64_t timeout_ms = (uint64_t)SEAL_TIMEOUT_MS << lock->seal_timeouts;
 
+    if (lock->is_sealing) {
+        return; /* a second seal would share the links with it */
+    }
     if (!may_seal(node)) {
         lock_deadlines_check_at(registry, lock, now_ms + 1); /* next tick */
         return;
     }
     lock_deadlines_check_at(registry, lock, now_ms + SEAL_TIMEOUT_MS);
     node->locks->expiry_seal_count++;
-    if (sealing_start(node, lock, now_ms + SEAL_TIMEOUT_MS, sealed, 0) != 0) {
+    if (sealing_start(node, lock, now_ms + timeout_ms, sealed, 0) != 0) {
         node->locks->expiry_seal_count--;
     }
 }
@@ -122,11 +130,12 @@ void expiry_tick(struct node *node)
          lock_deadlines_check(&node->locks->deadlines, registry, now_ms,
                               now_ms + AGAIN_MS, &expired);
          i++) {
-        if (expired == NULL || expired->sandbox->is_restoring) {
+        if (expired == NULL || expired->sandbox->is_restoring ||
+            !command_may_unlock(&node->machine, expired->sandbox)) {
             continue;
         }
-        if (expired->is_sealed) {
-            propose_expiry(node, expired->sandbox);
+        if (expired->is_sealed || lock_is_ephemeral(expired->sandbox)) {
+            propose_expiry(node, expired);
         } else {
             seal_again(node, expired, now_ms);
         }

@@ -2,6 +2,7 @@
  * The calls of holders, on the leader (test/sim/models/locks.py).
  *
  *   acquire_lock   LOCK, then the seal, then the answer with the sealed state
+ *                  (no seal for an ephemeral lock on the members)
  *   renew_lock     extends the deadline, then a read, then the answer
  *   release_lock   UNLOCK
  *
@@ -23,28 +24,38 @@ static struct lock *lock_of(const struct node *node,
 
 /* --- acquire_lock --------------------------------------------------------- */
 
-static void answer_acquired(struct node *node, uint64_t number,
+/* Returns whether the lock has outlasted its seal, and gives the holder time
+ * for a first renewal. That promises nothing, since no read confirms it. */
+static bool still_lasts(struct node *node, const struct request *request,
+                        struct lock *lock)
+{
+    uint64_t now_ms;
+
+    if (expiry_leads(node, &now_ms)) {
+        return lock_deadlines_renew(&node->locks->deadlines, lock, now_ms);
+    }
+    return loop_clock_ms() < request->granted_ms + lock->ttl_ms;
+}
+
+static void answer_acquired(struct node *node, struct request *request,
                             struct lock *lock,
                             const struct state_completion *done)
 {
-    struct request *request = requests_find(node, number);
     struct term_map map;
 
-    if (request == NULL) {
-        return;
-    }
-    if (done->rv != 0) {
-        sealing_fail(node, request, done->rv);
-        return;
-    }
-    /* taking.c has refused the adopted states that it found to be chains. */
-    if (chain_is(done->value)) {
-        request_fail(node, request, ERR_EXISTS);
+    if (!still_lasts(node, request, lock)) {
+        request_fail(node, request, ERR_TIMEOUT);
         return;
     }
     map = term_map_begin(term_tagged(result_begin(node), "ok"));
     pair_u64(&map, "epoch", lock->sandbox->epoch);
     pair_u64(&map, "ttl", lock->ttl_ms);
+    if (request->api.has_wait) {
+        pair_u64(&map, "waited", request->waited_ms);
+    }
+    if (request->api.has_ephemeral) {
+        pair_bool(&map, "ephemeral", lock_is_ephemeral(lock->sandbox));
+    }
     if (done->value.size > 0) {
         (void)pair_key(&map, "state");
         states_put_bytes(node, done->value, done->blob);
@@ -52,13 +63,39 @@ static void answer_acquired(struct node *node, uint64_t number,
     request_finish(node, request);
 }
 
+static void sealed(struct node *node, uint64_t number, struct lock *lock,
+                   const struct state_completion *done)
+{
+    struct request *request = requests_find(node, number);
+
+    if (request == NULL) {
+        return;
+    }
+    if (done->rv != 0) {
+        sealing_fail(node, request, done->rv);
+    } else if (chain_is(done->value)) {
+        /* taking.c refuses the adopted states that it finds to be chains. */
+        request_fail(node, request, ERR_EXISTS);
+    } else {
+        answer_acquired(node, request, lock, done);
+    }
+}
+
+/* An ephemeral lock has no state to fence. But in a database its seal writes
+ * the row that tells a successor of the lock. */
 static void acquired(struct node *node, struct request *request,
                      const struct command_result *result)
 {
-    const struct lock *lock = taking_result(node, request, result);
+    struct lock *lock = taking_result(node, request, result);
 
-    if (lock != NULL) {
-        sealing_start_for(node, request, lock, answer_acquired);
+    if (lock == NULL) {
+        return;
+    }
+    request->granted_ms = node->now_ms;
+    if (lock_is_ephemeral(lock->sandbox) && !postgres_stores(lock->sandbox)) {
+        answer_acquired(node, request, lock, &(struct state_completion){0});
+    } else {
+        sealing_start_for(node, request, lock, sealed);
     }
 }
 
@@ -96,6 +133,8 @@ static void renew_at_read(struct node *node, struct request *request)
     if (!consensus_is_leader(node) ||
         consensus_term(node) != request->renewal_term) {
         request_again(node, request);
+    } else if (node_is_unjoined(node)) {
+        request_fail(node, request, ERR_NO_QUORUM);
     } else if (lock == NULL || !request->has_renewed ||
                was_adopted(node, lock)) {
         request_refuse(node, request, "expired");
@@ -110,19 +149,27 @@ static void renew_at_read(struct node *node, struct request *request)
 
 /* --- release_lock --------------------------------------------------------- */
 
-static void unlock(struct node *node, struct request *request)
+static void unlock(struct node *node, struct request *request,
+                   struct lock *lock)
 {
     const struct command command = {.type = COMMAND_UNLOCK,
                                     .id = request->api.id,
                                     .epoch = request->api.epoch};
 
+    if (!command_may_unlock(&node->machine, lock->sandbox)) {
+        request_fail(node, request, ERR_BUSY);
+        return;
+    }
     request_propose(node, request, &command, request_acknowledge);
+    taking_follow(node, lock);
 }
 
 static void release(struct node *node, struct request *request)
 {
-    if (lock_of(node, request) != NULL) {
-        unlock(node, request);
+    struct lock *lock = lock_of(node, request);
+
+    if (lock != NULL) {
+        unlock(node, request, lock);
     } else {
         request_read(node, request);
     }
@@ -130,8 +177,12 @@ static void release(struct node *node, struct request *request)
 
 static void release_at_read(struct node *node, struct request *request)
 {
-    if (lock_of(node, request) != NULL) {
-        unlock(node, request);
+    struct lock *lock = lock_of(node, request);
+
+    if (lock != NULL) {
+        unlock(node, request, lock);
+    } else if (node_is_unjoined(node)) {
+        request_fail(node, request, ERR_NO_QUORUM);
     } else {
         request_ok(node, request);
     }

@@ -16,6 +16,8 @@ struct locks {
     uint64_t seed[2]; /* of the hash that chooses the list of an id */
     struct list proposals[LOCK_LISTS]; /* taking.c: LOCKs that aren't applied */
     struct list waiting[LOCK_LISTS];   /* struct request: for their ids */
+    struct map queues;                 /* queues.c: by id */
+    struct heap wait_ends;             /* queues.c: all waiters */
     struct list behind;                /* struct request: for their epochs */
     struct list woken;                 /* struct request: about to continue */
     struct list sealed;                /* struct request: about to write */
@@ -26,10 +28,8 @@ struct locks {
     uint32_t restore_count;
     bool is_closed;
     uint64_t resumed_ms;        /* when RESUME_LOCKS was last proposed */
-    uint32_t standby_count;     /* calls of await_unlock */
     uint32_t expiry_seal_count; /* seals of expiry.c in progress */
-    uint32_t swept;             /* the list that was last swept */
-    uint64_t quorum_seen_ms;
+    uint64_t log_seen_ms;       /* when this member could last follow the log */
     struct seal_window expiry_window;
 };
 
@@ -51,6 +51,9 @@ void taking_stored(struct node *node, struct request *request,
  * `epoch`. NULL: the request has its answer. */
 struct lock *taking_result(struct node *node, struct request *request,
                            const struct command_result *result);
+/* After the UNLOCK of a lock was proposed: lets the first waiter propose its
+ * LOCK for the same entry, which halves the time of a turn. */
+void taking_follow(struct node *node, struct lock *lock);
 
 /* sealing.c. Gets the result of a seal, while its lock is still held. `rv` is
  * also ERR_STATE_LOST, or ERR_STALE_EPOCH with `lock` NULL if the lock has
@@ -58,14 +61,14 @@ struct lock *taking_result(struct node *node, struct request *request,
 typedef void sealing_done_fn(struct node *node, uint64_t user,
                              struct lock *lock,
                              const struct state_completion *done);
-/* Errors as of states_start(); then `done` is not called. */
-int sealing_start(struct node *node, const struct lock *lock,
-                  uint64_t deadline_ms, sealing_done_fn *done,
-                  uint64_t user) MUST_USE;
+/* The seal continues after its deadline while a large state keeps moving.
+ * Errors as of states_start(); then `done` is not called. */
+int sealing_start(struct node *node, struct lock *lock, uint64_t deadline_ms,
+                  sealing_done_fn *done, uint64_t user) MUST_USE;
 /* Seals for a request, whose number is `user`. Answers it if that can't begin.
  */
 void sealing_start_for(struct node *node, struct request *request,
-                       const struct lock *lock, sealing_done_fn *done);
+                       struct lock *lock, sealing_done_fn *done);
 /* Answers a request whose seal has failed. */
 void sealing_fail(struct node *node, struct request *request, int rv);
 void sealing_close(struct node *node);
@@ -82,12 +85,31 @@ void restoring_close(struct node *node);
 /* unowned.c: starts the writes whose seals are complete. */
 void unowned_turn(struct node *node);
 
+/* queues.c. queues_may_wait() returns whether a call has `wait` left, and
+ * queues_have_earlier() whether it has to let a waiter go first. */
+bool queues_may_wait(const struct node *node, const struct request *request);
+bool queues_have_earlier(const struct node *node,
+                         const struct request *request);
+/* Returns a lower bound of the time since the call was sent, on any clock. */
+uint32_t queues_waited_ms(const struct request *request);
+/* Has a request wait in the queue of its id, until it is woken as the first. */
+void queues_wait(struct node *node, struct request *request);
+void queues_wake_first(struct node *node, struct bytes id);
+void queues_leave(struct node *node, struct request *request); /* if it waits */
+void queues_dissolve(struct node *node); /* wakes all, to find the leader */
+void queues_open(struct node *node);
+void queues_tick(struct node *node);
+void queues_close(struct node *node);
+
 /* waiting.c. waiting_add() has a request wait until waiting_wake() is called
- * for its id. It is started again in waiting_continue(). */
+ * for its id, which also wakes the first of its queue. Woken requests, and
+ * those of waiting_resume(), are started again in waiting_continue(). */
 void waiting_add(struct node *node, struct request *request);
 void waiting_wake(struct node *node, struct bytes id);
 void waiting_wake_all(struct node *node);
+void waiting_resume(struct node *node, struct request *request);
 void waiting_continue(struct node *node);
+void waiting_applied(struct node *node);
 void waiting_tick(struct node *node);
 
 #endif

@@ -7,7 +7,8 @@
  *   unowned.c   replicate_state/2, under a short lock of the leader
  *   expiry.c    ends the locks that weren't renewed
  *   restoring.c gives a lock the state of a conflict copy
- *   waiting.c   await_unlock, and calls that wait for their turn
+ *   queues.c    the order of the calls with `wait`
+ *   waiting.c   await_unlock, and other calls that wait for a change of a lock
  *
  * Holders write their states like owners, at any member
  * (node/states/replicator/states.c). */
@@ -18,12 +19,8 @@
 
 extern const struct part locks_part;
 
-/* In each turn, after the results of the disk: continues the writes and the
- * restores whose steps are complete. */
+/* In each turn, after the results of the disk: continues the calls that were
+ * woken, and the writes and restores whose steps are complete. */
 void locks_turn(struct node *node);
-
-/* The calls of await_unlock that wait at this member, and their limit. */
-uint32_t locks_count_standbys(const struct node *node);
-uint32_t locks_standbys_max(const struct node *node);
 
 #endif

@@ -21,16 +21,19 @@ static void open_locks(struct node *node)
     list_init(&locks->seals);
     list_init(&locks->restores);
     locks->seed[0] = rng_next(&node->rng);
+    queues_open(node);
 }
 
 static void close_locks(struct node *node)
 {
+    queues_close(node);
     sealing_close(node);
     restoring_close(node);
 }
 
 void locks_turn(struct node *node)
 {
+    waiting_continue(node);
     unowned_turn(node);
     restoring_turn(node);
 }
@@ -38,7 +41,18 @@ void locks_turn(struct node *node)
 static void tick(struct node *node)
 {
     expiry_tick(node);
+    queues_tick(node);
     waiting_tick(node);
+}
+
+/* A leader whose proposals were refused keeps its queues, and so their order.
+ */
+static void role_changed(struct node *node)
+{
+    if (!consensus_is_leader(node)) {
+        queues_dissolve(node);
+    }
+    waiting_wake_all(node);
 }
 
 static void on_event(struct node *node, const struct command_event *event)
@@ -59,6 +73,6 @@ const struct part locks_part = {
     .close = close_locks,
     .tick = tick,
     .event = on_event,
-    .applied = waiting_continue,
-    .role_changed = waiting_wake_all,
+    .applied = waiting_applied,
+    .role_changed = role_changed,
     .state_restored = waiting_wake_all};

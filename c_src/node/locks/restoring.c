@@ -293,7 +293,7 @@ static int end(struct node *node, struct restore *restore,
 }
 
 static int start_step(struct node *node, struct restore *restore,
-                      const struct lock *lock)
+                      struct lock *lock)
 {
     const struct sandbox *sandbox = lock->sandbox;
     const struct copy *copy =
@@ -396,7 +396,7 @@ static void add_due(struct node *node)
 
 static void advance(struct node *node, struct restore *restore)
 {
-    const struct lock *lock = lock_of(node, restore);
+    struct lock *lock = lock_of(node, restore);
     int rv;
 
     if (lock == NULL || restore->step == DONE || !may_restore(node)) {

@@ -12,6 +12,10 @@
 #include "node/postgres/postgres.h"
 #include "registry/tables.h"
 
+/* As for sandboxes (node/workers/seals.c). Both times double after a timeout.
+ */
+enum { SLOW_MS = 120000, DOUBLINGS_MAX = 4 };
+
 struct seal {
     struct states_task task;
     struct list link; /* in locks->seals */
@@ -47,6 +51,22 @@ static void record_loss(struct node *node, const struct sandbox *sandbox)
     consensus_submit(node, &command);
 }
 
+/* A seal that waits for lost replicas gets no more time, since it keeps others
+ * from their turn. */
+static void note_end(const struct node *node, struct lock *lock, int rv)
+{
+    struct state_request replicas = {0};
+
+    lock->is_sealing = false;
+    states_address(&replicas, lock->sandbox->id,
+                   registry_replica_set_of(lock->sandbox));
+    if (rv != ERR_TIMEOUT || !states_are_reachable(node, &replicas)) {
+        lock->seal_timeouts = 0;
+    } else if (lock->seal_timeouts < DOUBLINGS_MAX) {
+        lock->seal_timeouts++;
+    }
+}
+
 static void sealed(struct node *node, struct states_task *task,
                    const struct state_completion *done)
 {
@@ -57,6 +77,9 @@ static void sealed(struct node *node, struct states_task *task,
 
     if (done->rv == 0) {
         recorder_sealed(node, seal->id, seal->epoch, done->found);
+    }
+    if (lock != NULL) {
+        note_end(node, lock, done->rv);
     }
     if (lock == NULL) {
         result.rv = ERR_STALE_EPOCH;
@@ -74,14 +97,16 @@ static void sealed(struct node *node, struct states_task *task,
     mem_free(seal);
 }
 
-int sealing_start(struct node *node, const struct lock *lock,
-                  uint64_t deadline_ms, sealing_done_fn *done, uint64_t user)
+int sealing_start(struct node *node, struct lock *lock, uint64_t deadline_ms,
+                  sealing_done_fn *done, uint64_t user)
 {
     const struct sandbox *sandbox = lock->sandbox;
     struct seal *seal = mem_alloc(sizeof(*seal) + sandbox->id.size);
-    struct state_request request = {.type = STATE_SEAL,
-                                    .epoch = sandbox->epoch,
-                                    .deadline_ms = deadline_ms};
+    struct state_request request = {
+        .type = STATE_SEAL,
+        .epoch = sandbox->epoch,
+        .deadline_ms = deadline_ms,
+        .limit_ms = deadline_ms + ((uint64_t)SLOW_MS << lock->seal_timeouts)};
     uint8_t *room;
     int rv;
 
@@ -99,8 +124,10 @@ int sealing_start(struct node *node, const struct lock *lock,
     list_append(&node->locks->seals, &seal->link);
     request.user = (uint64_t)(uintptr_t)&seal->task;
     states_address(&request, sandbox->id, registry_replica_set_of(sandbox));
+    lock->is_sealing = true;
     rv = states_start(node, &request);
     if (rv != 0) {
+        lock->is_sealing = false;
         list_remove(&seal->link);
         mem_free(seal);
     }
@@ -108,7 +135,7 @@ int sealing_start(struct node *node, const struct lock *lock,
 }
 
 void sealing_start_for(struct node *node, struct request *request,
-                       const struct lock *lock, sealing_done_fn *done)
+                       struct lock *lock, sealing_done_fn *done)
 {
     int rv;
 

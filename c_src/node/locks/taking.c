@@ -4,7 +4,8 @@
  *
  * A refusal writes nothing, because the leader applies the rules of the log
  * before it proposes. That is also why only one LOCK of an id is on its way at
- * a time: when a lock ends, all of its standbys ask at once. */
+ * a time: when a lock ends, all of its standbys ask at once. Calls with `wait`
+ * queue meanwhile (queues.c), and no other call goes before them. */
 #include "api/results.h"
 #include "base/ensure.h"
 #include "base/err.h"
@@ -48,6 +49,9 @@ static void applied(struct node *node, void *arg,
     struct request *request = requests_find(node, proposal->request_number);
 
     list_remove(&proposal->link);
+    if (request != NULL && result != NULL && result->rv == 0) {
+        queues_leave(node, request);
+    }
     /* Other writers continue to wait, until that lock ends. */
     if (request == NULL || is_acquisition(request) || result == NULL ||
         result->rv != 0) {
@@ -61,7 +65,8 @@ static void applied(struct node *node, void *arg,
         request_again(node, request);
     } else if (result->rv == ERR_EVICTED) {
         request_check_again(node, request);
-    } else if (result->rv != 0 && result->rv != ERR_STALE_REQUEST &&
+    } else if (result->rv != 0 &&
+               (result->rv != ERR_STALE_REQUEST || request->api.wait_ms > 0) &&
                request->attempts < ATTEMPTS_MAX) {
         request_read(node, request); /* which finds the reason */
     } else {
@@ -69,15 +74,34 @@ static void applied(struct node *node, void *arg,
     }
 }
 
-static struct command lock_command(const struct node *node,
+/* The log remembers only the last requests of each member (command/sessions.h),
+ * and refuses older ones. A waiter may be older, but this leader knows that it
+ * has had no effect. It needs no id, because the log answers its repetition
+ * with `timeout` anyway. */
+static bool has_outlived_id(struct node *node, const struct request *request)
+{
+    const struct command command = {.type = COMMAND_LOCK,
+                                    .request = request->id};
+    struct command_result result;
+
+    return request->api.wait_ms > 0 &&
+           command_recall(&node->machine, &command, &result) &&
+           result.rv == ERR_STALE_REQUEST;
+}
+
+static struct command lock_command(struct node *node,
                                    const struct request *request)
 {
     const struct api_request *api = &request->api;
-    struct command command = {.type = COMMAND_LOCK,
+    struct command command = {.type = api->is_ephemeral ? COMMAND_LOCK_EPHEMERAL
+                                                        : COMMAND_LOCK,
                               .request = request->id,
                               .id = api->id,
                               .checked = request->checked};
 
+    if (has_outlived_id(node, request)) {
+        command.request = (struct request_id){0};
+    }
     if (is_acquisition(request)) {
         command.lock.is_acquisition = 1;
         command.lock.ttl_ms = api->ttl_ms;
@@ -100,6 +124,7 @@ static void propose(struct node *node, struct request *request)
     int rv = ERR_NOMEM;
 
     request->attempts++;
+    request->waited_ms = queues_waited_ms(request);
     request_phase(node, request, PHASE_COMMIT);
     if (proposal != NULL) {
         uint8_t *room = (uint8_t *)(proposal + 1);
@@ -193,18 +218,48 @@ void taking_stored(struct node *node, struct request *request,
     }
 }
 
+void taking_follow(struct node *node, struct lock *lock)
+{
+    if (!lock->sandbox->is_restoring) {
+        lock->is_ending = true;
+        queues_wake_first(node, lock->sandbox->id);
+    }
+}
+
+/* Returns whether a waiter may propose its LOCK behind the UNLOCK of this lock.
+ * Only one may try: if that UNLOCK is lost, the log refuses the LOCK. */
+static bool follows_unlock(struct node *node, const struct request *request)
+{
+    struct lock *lock = registry_lock(&node->machine.registry, request->api.id);
+
+    if (!lock->is_ending || !queues_may_wait(node, request)) {
+        return false;
+    }
+    lock->is_ending = false;
+    return true;
+}
+
 /* `has_read`: the registry is known to be current, so a refusal is true. */
 static void take(struct node *node, struct request *request, bool has_read)
 {
     struct bytes id = request->api.id;
+    bool is_behind =
+        is_proposed(node, id) || queues_have_earlier(node, request);
     int rv = command_check_lock(&node->machine, id, is_acquisition(request));
+    bool must_wait;
 
-    if (request->call == NULL && request->link == NULL) {
-        request_drop(node, request); /* the forwarding member repeats it */
+    if (rv == ERR_IN_USE && !is_behind && follows_unlock(node, request)) {
+        rv = 0;
+    }
+    must_wait = rv == ERR_IN_USE || (rv == 0 && is_behind);
+    if (request->link == NULL &&
+        (request->call == NULL || request->api.wait_ms > 0)) {
+        request_drop(node, request); /* it is repeated, or was cancelled */
     } else if (!consensus_is_leader(node)) {
         request_again(node, request);
-    } else if ((rv == 0 && is_proposed(node, id)) ||
-               (rv == ERR_IN_USE && !is_acquisition(request))) {
+    } else if (must_wait && queues_may_wait(node, request)) {
+        queues_wait(node, request);
+    } else if (must_wait && (rv == 0 || !is_acquisition(request))) {
         waiting_add(node, request);
     } else if (rv != 0 && !has_read) {
         request_read(node, request);
@@ -244,6 +299,9 @@ struct lock *taking_result(struct node *node, struct request *request,
                          ? ERR_TIMEOUT
                          : ERR_BUSY);
         return NULL;
+    }
+    if (result->is_repeated) {
+        request->waited_ms = 0; /* its deadline began at an unknown time */
     }
     request->epoch = result->epoch;
     request->is_unknown = false;

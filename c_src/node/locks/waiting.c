@@ -1,18 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Calls that wait for a lock: await_unlock at any member, and on the leader
- * those that wait for their turn to take it. A call that is woken starts again,
- * so waking it needlessly does no harm.
+ * those without `wait` that must let another call take it first. A call that is
+ * woken starts again, so waking it needlessly does no harm.
  *
  * await_unlock needs no read, because a lock that has ended in this member's
- * log has ended. But a member without a majority would never see that, so it
- * sends its standbys away. */
+ * log has ended. But a member without a majority, or whose log is full, would
+ * never see that, so it sends its standbys away. */
 #include "base/err.h"
 #include "node/locks/internal.h"
 
-enum {
-    ELECTIONS_WAITED = 6, /* timeouts without a majority */
-    LISTS_A_TICK = 16,    /* are swept: all of them in about 3 s */
-};
+enum { ELECTIONS_WAITED = 6 }; /* timeouts without a view of the log */
 
 void waiting_add(struct node *node, struct request *request)
 {
@@ -20,16 +17,27 @@ void waiting_add(struct node *node, struct request *request)
                 &request->queue);
 }
 
+void waiting_resume(struct node *node, struct request *request)
+{
+    if (list_is_empty(&node->locks->woken) && !node->is_stopping) {
+        loop_wake(node->loop);
+    }
+    list_remove(&request->queue);
+    list_append(&node->locks->woken, &request->queue);
+}
+
 void waiting_wake(struct node *node, struct bytes id)
 {
     struct list *head = &node->locks->waiting[locks_list_of(node, id)];
     struct list *next;
 
+    queues_wake_first(node, id);
     for (struct list *link = head->next; link != head; link = next) {
+        struct request *request = LIST_ENTRY(link, struct request, queue);
+
         next = link->next;
-        if (bytes_equal(LIST_ENTRY(link, struct request, queue)->api.id, id)) {
-            list_remove(link);
-            list_append(&node->locks->woken, link);
+        if (bytes_equal(request->api.id, id)) {
+            waiting_resume(node, request);
         }
     }
 }
@@ -48,86 +56,45 @@ void waiting_continue(struct node *node)
 
     list_init(&again);
     list_append_all(&again, &node->locks->woken);
-    list_append_all(&again, &node->locks->behind);
     while ((first = list_take_first(&again)) != NULL) {
         struct request *request = LIST_ENTRY(first, struct request, queue);
 
-        if (request->link == NULL) {
-            request_drop(node, request);
-        } else {
+        if (request->link != NULL) {
             request_start(node, request);
+        } else {
+            request_drop(node, request);
         }
     }
 }
 
-static bool lacks_quorum(const struct node *node)
+void waiting_applied(struct node *node)
 {
-    return !consensus_has_quorum(node) &&
-           node->now_ms >=
-               u64_max(node->locks->quorum_seen_ms, node->started_ms) +
-                   (uint64_t)ELECTIONS_WAITED *
-                       node->settings->election_timeout_ms;
+    list_append_all(&node->locks->woken, &node->locks->behind);
+    waiting_continue(node);
 }
 
-/* Wakes the calls whose nodes have disconnected, which would stay for an hour.
- */
-static void sweep(struct locks *locks)
+static bool follows_log(const struct node *node)
 {
-    struct list *head;
-    struct list *next;
+    return consensus_has_quorum(node) && !consensus_is_full(node);
+}
 
-    locks->swept = (locks->swept + 1) % LOCK_LISTS;
-    head = &locks->waiting[locks->swept];
-    for (struct list *link = head->next; link != head; link = next) {
-        next = link->next;
-        if (LIST_ENTRY(link, struct request, queue)->link == NULL) {
-            list_remove(link);
-            list_append(&locks->woken, link);
-        }
-    }
+static bool has_lost_log(const struct node *node)
+{
+    return !follows_log(node) &&
+           node->now_ms >= u64_max(node->locks->log_seen_ms, node->started_ms) +
+                               (uint64_t)ELECTIONS_WAITED *
+                                   node->settings->election_timeout_ms;
 }
 
 void waiting_tick(struct node *node)
 {
-    struct locks *locks = node->locks;
-
-    if (consensus_has_quorum(node)) {
-        locks->quorum_seen_ms = node->now_ms;
+    if (follows_log(node)) {
+        node->locks->log_seen_ms = node->now_ms;
     }
-    if (locks->standby_count > 0 && lacks_quorum(node)) {
+    if (long_polls_count(node) > 0 && has_lost_log(node)) {
         waiting_wake_all(node);
     }
-    for (size_t i = 0; locks->standby_count > 0 && i < LISTS_A_TICK; i++) {
-        sweep(locks);
-    }
-    waiting_continue(node);
-}
-
-static void forget_standby(struct node *node, struct request *request)
-{
-    (void)request;
-    node->locks->standby_count--;
-}
-
-uint32_t locks_count_standbys(const struct node *node)
-{
-    return node->locks->standby_count;
-}
-
-/* Standbys wait for long, so half of the requests are left to other calls. */
-uint32_t locks_standbys_max(const struct node *node)
-{
-    return (node->settings->requests_max + 1) / 2;
-}
-
-static bool admit_standby(struct node *node, struct request *request)
-{
-    if (request->forget == NULL &&
-        node->locks->standby_count < locks_standbys_max(node)) {
-        node->locks->standby_count++;
-        request->forget = forget_standby;
-    }
-    return request->forget != NULL;
+    waiting_applied(node);
 }
 
 static void await_unlock(struct node *node, struct request *request)
@@ -137,10 +104,14 @@ static void await_unlock(struct node *node, struct request *request)
 
     if (!is_behind && registry_lock_at(&node->machine.registry, api->id,
                                        api->epoch) == NULL) {
-        request_ok(node, request);
-    } else if (lacks_quorum(node)) {
+        if (node_may_miss_epochs(node)) {
+            request_fail(node, request, ERR_NO_QUORUM);
+        } else {
+            request_ok(node, request);
+        }
+    } else if (has_lost_log(node) || (is_behind && node_is_unjoined(node))) {
         request_fail(node, request, ERR_NO_QUORUM);
-    } else if (!admit_standby(node, request)) {
+    } else if (!long_polls_admit(node, request)) {
         request_fail(node, request, ERR_BUSY);
     } else if (is_behind) {
         list_append(&node->locks->behind, &request->queue);

@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "etf/build.h"
 #include "node/merging/internal.h"
+#include "registry/locks.h"
 #include "registry/lost_states.h"
 #include "registry/tables.h"
 
@@ -187,7 +188,7 @@ static void peeked(struct node *node, struct request *request,
 }
 
 /* A sandbox that is about to start with a copy gets another state in any case.
- */
+ * An ephemeral lock would soon be removed, which restarts the merge. */
 static void peek(struct node *node, struct request *request)
 {
     const struct sandbox *sandbox =
@@ -197,7 +198,8 @@ static void peek(struct node *node, struct request *request)
                                  .user = request->number};
     int rv;
 
-    if (sandbox == NULL || sandbox->is_restoring) {
+    if (sandbox == NULL || sandbox->is_restoring ||
+        lock_is_ephemeral(sandbox)) {
         request_fail(node, request,
                      sandbox == NULL ? ERR_NOT_FOUND : ERR_IN_USE);
         return;

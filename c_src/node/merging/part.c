@@ -48,6 +48,15 @@ static void begin(struct node *node)
     }
 }
 
+/* If a member is missing or too old, the version stays below 3, and the cluster
+ * has to work without that beginning. */
+static bool delays_creations(const struct node *node)
+{
+    return command_may_begin(&node->machine) && !node->merging->has_begun &&
+           (node->machine.version >= COMMAND_VERSION_3 ||
+            parts_expect_version(node, COMMAND_VERSION_3));
+}
+
 bool merging_is_beginning(const struct node *node)
 {
     return consensus_is_leader(node) && command_may_begin(&node->machine) &&
@@ -98,4 +107,5 @@ const struct part merging_part = {
     .metrics = merging_metrics,
     .tick = tick,
     .event = on_event,
-    .role_changed = role_changed};
+    .role_changed = role_changed,
+    .delays_creations = delays_creations};

@@ -3,7 +3,6 @@
 
 #include "node/calls/requests.h"
 #include "node/links/links.h"
-#include "node/locks/locks.h"
 #include "node/monitoring/internal.h"
 #include "node/partitions/partitions.h"
 #include "registry/locks.h"
@@ -32,8 +31,8 @@ struct limits limits_measure(const struct node *node)
          node->settings->requests_max},
         {"call_bytes", "calls_filling", true, requests_size(node),
          CALLS_BYTES_MAX},
-        {"lock_waits", "calls_filling", true, locks_count_standbys(node),
-         locks_standbys_max(node)},
+        {"lock_waits", "calls_filling", true, long_polls_count(node),
+         long_polls_max(node)},
         {"connections", "connections_filling", true,
          peers_connection_count(peers), peers_accepted_max(peers)},
         {"subscribers", "subscribers_filling", true,

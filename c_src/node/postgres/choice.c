@@ -8,6 +8,7 @@
 #include "base/mem.h"
 #include "etf/term.h"
 #include "node/postgres/internal.h"
+#include "registry/locks.h"
 
 #include <stdlib.h>
 
@@ -39,7 +40,9 @@ bool postgres_is_chosen(const struct node *node, const struct api_request *api)
     const struct sandbox *sandbox =
         registry_sandbox(&node->machine.registry, api->id);
 
-    if (sandbox != NULL && api->type != API_MERGE_BRING) {
+    /* A waiter may follow an ephemeral lock in the entry that removes it. */
+    if (sandbox != NULL && api->type != API_MERGE_BRING &&
+        !lock_is_ephemeral(sandbox)) {
         return postgres_stores(sandbox); /* for its conflict copy */
     }
     return node->postgres->store != NULL &&

@@ -73,7 +73,8 @@ bool row_entries_need_row(const struct node *node, struct bytes id,
         return evicted_may_have(registry, id);
     }
     return postgres_stores(sandbox) && sandbox->has_run &&
-           !sandbox->is_restoring && !backup_is_importing(sandbox);
+           !sandbox->is_restoring && !backup_is_importing(sandbox) &&
+           !lock_is_ephemeral(sandbox);
 }
 
 enum row_entry_kind row_entries_describe(const struct node *node,

@@ -277,7 +277,7 @@ bool sandboxes_refuse_creation(struct node *node, struct request *request)
     const struct sandbox *sandbox =
         registry_sandbox(&node->machine.registry, request->api.id);
 
-    if (node->awaits_peers && command_is_new(&node->machine)) {
+    if (node_is_unjoined(node)) {
         request_fail(node, request, ERR_NO_QUORUM); /* its cluster may exist */
         return true;
     }
@@ -545,8 +545,9 @@ static void on_event(struct node *node, const struct command_event *event)
         tell_waiters(node, sandbox, OUTCOME_GONE);
         /* If the queue is full, some unreachable bytes stay: a later sandbox of
          * this id has a greater creation epoch. */
-        if (states_forget(node, sandbox->id, sandbox->epoch, event->index) !=
-            0) {
+        if (!event->was_never_stored &&
+            states_forget(node, sandbox->id, sandbox->epoch, event->index) !=
+                0) {
             log_line(LOG_WARN, "state_left_behind", "epoch=%llu",
                      (unsigned long long)sandbox->epoch);
         }

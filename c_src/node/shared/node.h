@@ -200,6 +200,19 @@ static inline bool node_awaits_members(const struct node *node)
            (node->settings->cluster_size > 1 && command_is_new(&node->machine));
 }
 
+/* Returns whether this member is a new cluster of its own, while its node looks
+ * for peers. Their cluster may have what this one lacks. */
+static inline bool node_is_unjoined(const struct node *node)
+{
+    return node->awaits_peers && command_is_new(&node->machine);
+}
+
+/* Returns whether an epoch that this member doesn't know may be current. */
+static inline bool node_may_miss_epochs(const struct node *node)
+{
+    return node_is_unjoined(node) || node_awaits_members(node);
+}
+
 /* Returns whether this is an empty cluster that creates no sandbox before a
  * backup is restored. */
 static inline bool node_awaits_restore(const struct node *node)

@@ -87,6 +87,12 @@ void parts_link_up(struct node *node, struct link *link)
     EACH(node, link_up, node, link)
 }
 
+void parts_process_down(struct node *node, struct link *link,
+                        const struct inbox_event *event)
+{
+    EACH(node, process_down, node, link, event)
+}
+
 void parts_link_down(struct node *node, struct link *link)
 {
     for (size_t i = count_of(node); i > 0; i--) {
@@ -186,6 +192,11 @@ enum majority parts_majority(const struct node *node)
 bool parts_expect_version(const struct node *node, uint32_t version)
 {
     RETURN_ANSWER(bool, false, expects_version, node, version);
+}
+
+bool parts_delay_creations(const struct node *node)
+{
+    RETURN_ANSWER(bool, false, delays_creations, node);
 }
 
 bool parts_keep_loaded(const struct node *node, const struct sandbox *sandbox)

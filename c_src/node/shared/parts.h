@@ -64,6 +64,9 @@ struct part {
     /* Handlers of the inbox's events, by type. */
     void (*inbox[INBOX_EVENTS])(struct node *node, struct link *link,
                                 const struct inbox_event *event);
+    /* A monitored process has ended; the monitor may be another part's. */
+    void (*process_down)(struct node *node, struct link *link,
+                         const struct inbox_event *event);
     /* Messages of agents. */
     void (*agent_message)(struct node *node, struct link *link,
                           struct bytes kind, struct bytes body);
@@ -118,6 +121,9 @@ struct part {
     enum majority (*majority)(const struct node *node);
     /* Returns whether the cluster is about to get this version. */
     bool (*expects_version)(const struct node *node, uint32_t version);
+    /* Returns whether this leader is about to set a new cluster's first epoch,
+     * which a creation would prevent. */
+    bool (*delays_creations)(const struct node *node);
     /* Returns whether one of the voters hears this member. */
     bool (*is_heard)(const struct node *node, uint64_t id);
     /* Returns whether this member serves nodes bound to that cluster. */
@@ -143,6 +149,8 @@ void parts_free(struct node *node);
 
 void parts_tick(struct node *node);
 void parts_link_up(struct node *node, struct link *link);
+void parts_process_down(struct node *node, struct link *link,
+                        const struct inbox_event *event);
 void parts_link_down(struct node *node, struct link *link);
 void parts_member_up(struct node *node, struct member *member);
 void parts_member_down(struct node *node, struct member *member);
@@ -166,6 +174,7 @@ bool parts_keep_link(const struct node *node, struct bytes name,
 bool parts_keep_loaded(const struct node *node, const struct sandbox *sandbox);
 enum majority parts_majority(const struct node *node);
 bool parts_expect_version(const struct node *node, uint32_t version);
+bool parts_delay_creations(const struct node *node);
 bool parts_are_hearing(const struct node *node, uint64_t id);
 bool parts_continue(const struct node *node, uint64_t cluster);
 bool parts_without_quorum(struct node *node, struct request *request);

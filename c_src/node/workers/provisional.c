@@ -398,6 +398,9 @@ static void claim(struct node *node, const struct agent *agent,
     struct bytes policy;
     int rv;
 
+    if (parts_delay_creations(node)) {
+        return;
+    }
     buf_init(&arguments, ARGUMENTS_SIZE_MAX);
     etf_put_list(&arguments, ARGUMENTS);
     etf_put_binary(&arguments, offer->id);

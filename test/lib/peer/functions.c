@@ -446,6 +446,7 @@ void functions_event(struct peer_node *node, const struct peer_link *link,
     case INBOX_NONE:
     case INBOX_CALL:
     case INBOX_RESULT:
+    case INBOX_UNWATCHED:
     case INBOX_CANCEL:
         return;
     }

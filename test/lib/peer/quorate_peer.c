@@ -191,6 +191,8 @@ static void on_event(struct peer_node *node, struct peer_link *link,
     case INBOX_RESULT:
         on_result(node, event);
         break;
+    case INBOX_UNWATCHED:
+        break;
     case INBOX_CANCEL:
         pending_free(node, (struct pending *)event->owner);
         set_timer(node);

@@ -337,6 +337,47 @@ static void every_documented_function_is_there(void **state)
 }
 
 /* What changes something beyond sandboxes is not for clients. */
+/* A new function with an id belongs in this list, unless its row accepts locks.
+ */
+static void calls_for_sandboxes_refuse_locks(void **state)
+{
+    static const bool refuses[API_TYPES] = {
+        [API_SANDBOX] = true,
+        [API_SPECIFICATION] = true,
+        [API_CREATE_SANDBOX] = true,
+        [API_ENSURE_SANDBOX] = true,
+        [API_CHANGE_SANDBOX] = true,
+        [API_MOVE_SANDBOX] = true,
+        [API_SCHEDULE_CHECKPOINTS] = true,
+        [API_CHECKPOINT_NOW] = true,
+        [API_PIN] = true,
+        [API_UNPIN] = true,
+        [API_SLEEP] = true,
+        [API_WAKE] = true,
+        [API_EXPLAIN] = true,
+        [API_ENFORCE_ISOLATION] = true,
+        [API_SET_CODE_POLICY] = true,
+        [API_WRITE_CHAIN] = true,
+        [API_DELETE_STATE] = true,
+        [API_STATE_HISTORY] = true,
+        [API_REVERT_STATE] = true,
+        [API_TIMERS] = true,
+        [API_RESOLVE_DUPLICATES] = true,
+    };
+
+    (void)state;
+    for (size_t i = 0; i < DOCUMENTED; i++) {
+        const struct api_function *function = api_lookup(
+            bytes_of_string(documented[i].module),
+            bytes_of_string(documented[i].function), documented[i].arity);
+
+        if (function->arguments[0] == API_ARG_ID) {
+            assert_int_equal((function->options & API_ACCEPTS_LOCKS) == 0,
+                             refuses[function->type]);
+        }
+    }
+}
+
 static void clients_only_read_and_run_sandboxes(void **state)
 {
     static const char *const denied[] = {"register",
@@ -462,6 +503,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(every_documented_function_is_there),
+        cmocka_unit_test(calls_for_sandboxes_refuse_locks),
         cmocka_unit_test(clients_only_read_and_run_sandboxes),
         cmocka_unit_test(other_arities_modules_and_names_are_not),
     };

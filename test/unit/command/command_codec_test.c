@@ -171,7 +171,8 @@ static struct command full_command(enum command_type t)
                                                .action = DATABASE_ADOPTED};
     } else if (t == COMMAND_IMPORT_POLICIES || t == COMMAND_IMPORT_WORKERS) {
         c.backup = (struct command_backup){.record = text("the table")};
-    } else if (t == COMMAND_LOCK || t == COMMAND_UNLOCK) {
+    } else if (t == COMMAND_LOCK || t == COMMAND_LOCK_EPHEMERAL ||
+               t == COMMAND_UNLOCK) {
         c.lock = (struct command_lock){.holder = text("the holder"),
                                        .ttl_ms = 7000,
                                        .rf = 5,

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Locks in merges, restores of conflict copies, and recoveries. */
+ * Locks in merges, restores of conflict copies, and recoveries; and when an
+ * ephemeral lock is removed. */
 #include "base/err.h"
 #include "command/backup_record.h"
 #include "machine.h"
@@ -237,6 +238,146 @@ static void a_recovery_ends_and_pauses_locks(void **state)
     assert_err(run(f, resume), ERR_STALE_EPOCH);
 }
 
+/* --- Ephemeral locks ------------------------------------------------------ */
+
+static int set_up_version_9(void **state)
+{
+    int rv = set_up(state);
+
+    assert_ok(run(
+        *state, (struct command){.type = COMMAND_RAISE, .cluster.version = 9}));
+    return rv;
+}
+
+static struct command ephemeral_of(const char *id, uint64_t replica)
+{
+    struct command command = lock_of(id, replica);
+
+    command.type = COMMAND_LOCK_EPHEMERAL;
+    return command;
+}
+
+/* Returns whether the record has vanished with its lock. */
+static bool vanishes(struct fixture *f, const char *id)
+{
+    through_a_snapshot(f, NULL);
+    assert_ok(run(f, named(f, COMMAND_UNLOCK, id)));
+    return registry_sandbox(&f->machine.registry, text(id)) == NULL;
+}
+
+static void only_an_absent_id_becomes_ephemeral(void **state)
+{
+    struct fixture *f = *state;
+    struct command checked = ephemeral_of("doubted", SELF);
+    struct bucket *bucket;
+
+    assert_ok(run(f, ephemeral_of("new", SELF)));
+    assert_err(run(f, lock_of("new", SELF)), ERR_IN_USE);
+    assert_true(vanishes(f, "new"));
+    assert_ok(run(f, lock_of("old", SELF)));
+    assert_false(vanishes(f, "old"));
+    assert_ok(run(f, ephemeral_of("old", SELF)));
+    assert_false(vanishes(f, "old"));
+    /* Its entry may be evicted, and then lost. */
+    assert_ok(evicted_open(&f->machine.registry, f->index));
+    bucket = &f->machine.registry.evicted
+                  ->buckets[ENTRIES_MEMBERS][evicted_bucket_of(checked.id)];
+    bucket->condition = BUCKET_LOST;
+    checked.checked = ++f->index;
+    assert_ok(command_apply(&f->machine, ++f->index, &checked, &f->result));
+    assert_ok(f->result.rv);
+    assert_false(lock_is_ephemeral(sandbox_of(f, "doubted")));
+}
+
+static void an_entry_grants_an_ephemeral_id_once(void **state)
+{
+    struct fixture *f = *state;
+
+    assert_ok(run(f, ephemeral_of("s", SELF)));
+    assert_ok(run(f, named(f, COMMAND_UNLOCK, "s")));
+    assert_ok(run_same_entry(f, ephemeral_of("s", SELF)));
+    assert_ok(run_same_entry(f, named(f, COMMAND_UNLOCK, "s")));
+    assert_err(run_same_entry(f, ephemeral_of("s", SELF)), ERR_BUSY);
+}
+
+static void bring_ephemeral(struct fixture *f, const char *id)
+{
+    const struct lock_option option = {.ttl_ms = LOCK_TTL_MS_MAX,
+                                       .holder = lock_stand_in(true),
+                                       .was_acquired = true,
+                                       .is_ephemeral = true};
+    struct command command = step_of(COMMAND_BRING);
+    struct buf options;
+
+    assert_ok(run(f, step_of(COMMAND_RECEIVE)));
+    buf_init(&options, REGISTRY_OPTIONS_SIZE_MAX);
+    assert_ok(lock_put_options(bytes_of(NULL, 0), &option, 0, &options));
+    command.id = text(id);
+    command.merge.spec = lock_spec();
+    command.merge.options = buf_bytes(&options);
+    command.merge.about = text("j");
+    command.replica_count = 1;
+    command.replicas[0] = SELF;
+    assert_ok(run(f, command));
+    buf_close(&options);
+}
+
+static void a_merge_keeps_every_state(void **state)
+{
+    struct fixture *f = *state;
+
+    assert_ok(run(f, ephemeral_of("both", SELF)));
+    assert_ok(run(f, ephemeral_of("their state", SELF)));
+    assert_ok(run(f, lock_of("our state", SELF)));
+    bring_ephemeral(f, "both");
+    bring_ephemeral(f, "new");
+    bring_ephemeral(f, "our state");
+    assert_ok(bring(f, "their state", true));
+    assert_ok(run(f, admit_of(4, SOURCE_EPOCH)));
+    assert_err(run(f, lock_of("new", SELF)), ERR_IN_USE);
+    assert_true(sandbox_of(f, "both")->epoch > SOURCE_EPOCH);
+    assert_ok(restored(f, "their state"));
+    assert_true(vanishes(f, "both"));
+    assert_true(vanishes(f, "new"));
+    assert_false(vanishes(f, "our state"));
+    assert_false(vanishes(f, "their state"));
+}
+
+static void a_merging_source_keeps_its_records(void **state)
+{
+    struct fixture *f = *state;
+
+    assert_ok(run(f, ephemeral_of("s", SELF)));
+    assert_ok(run(f, step_of(COMMAND_SUSPEND)));
+    assert_err(run(f, named(f, COMMAND_UNLOCK, "s")), ERR_BUSY);
+    assert_ok(run(f, step_of(COMMAND_REMAIN)));
+    assert_true(vanishes(f, "s"));
+}
+
+static void a_recovery_removes_ephemeral_locks(void **state)
+{
+    struct fixture *f = *state;
+
+    assert_ok(run(f, ephemeral_of("a", SELF)));
+    assert_ok(run(f, ephemeral_of("b", OTHER)));
+    assert_ok(run(f, lock_of("c", SELF)));
+    assert_ok(run(f, ephemeral_of("d", OTHER)));
+    (void)recover(f);
+    assert_int_equal(f->machine.registry.lock_record_count, 1);
+    assert_err(run(f, ephemeral_of("a", SELF)), ERR_CLOSED);
+}
+
+/* Members of 0.12.0 drop the mark too. */
+static void version_8_has_no_ephemeral_lock(void **state)
+{
+    struct fixture *f = *state;
+
+    assert_err(run(f, ephemeral_of("s", SELF)), ERR_UNSUPPORTED);
+    bring_ephemeral(f, "s");
+    assert_ok(run(f, admit_of(1, SOURCE_EPOCH)));
+    assert_false(vanishes(f, "s"));
+}
+
 /* --- Cluster version 7 ---------------------------------------------------- */
 
 static void version_7_takes_no_lock(void **state)
@@ -266,6 +407,8 @@ static void version_7_takes_no_lock(void **state)
 
 #define TEST(name) \
     cmocka_unit_test_setup_teardown(name, set_up, tear_down_machine)
+#define TEST_9(name) \
+    cmocka_unit_test_setup_teardown(name, set_up_version_9, tear_down_machine)
 
 int main(void)
 {
@@ -274,6 +417,12 @@ int main(void)
         TEST(a_lock_of_the_same_entry_is_fenced),
         TEST(each_restore_has_its_own_epoch),
         TEST(a_recovery_ends_and_pauses_locks),
+        TEST_9(only_an_absent_id_becomes_ephemeral),
+        TEST_9(an_entry_grants_an_ephemeral_id_once),
+        TEST_9(a_merge_keeps_every_state),
+        TEST_9(a_merging_source_keeps_its_records),
+        TEST_9(a_recovery_removes_ephemeral_locks),
+        TEST(version_8_has_no_ephemeral_lock),
         cmocka_unit_test_setup_teardown(version_7_takes_no_lock,
                                         set_up_version_7, tear_down_machine),
     };

@@ -118,6 +118,8 @@ static void commands_of_locks(void **state)
                   .is_acquisition = 1}},
         {COMMAND_UNLOCK, .id = text("s"), .epoch = 2, .lock.is_lost = 1},
         {COMMAND_RESUME_LOCKS, .epoch = 3},
+        {COMMAND_LOCK_EPHEMERAL, .id = text("s"), .replica_count = 1,
+         .replicas = {9}, .lock = {.ttl_ms = 1000, .is_acquisition = 1}},
     };
     struct buf *out = &((struct fixture *)*state)->trace;
 
@@ -127,7 +129,9 @@ static void commands_of_locks(void **state)
     assert_hex(out, "0000001a5d0000000173000003e8000000016a0301"
                     "010000000000000009"
                     "0000000f5e0000000173000000000000000201"
-                    "000000095f0000000000000003");
+                    "000000095f0000000000000003"
+                    "00000019600000000173000003e8000000000001"
+                    "010000000000000009");
 }
 
 /* Of a successor that serves while it adopts. */

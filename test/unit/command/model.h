@@ -694,6 +694,7 @@ static inline int model_apply(struct model *m, uint64_t index,
     case COMMAND_ADOPT_OPEN:
     case COMMAND_IMPORT_WORKERS:
     case COMMAND_LOCK:
+    case COMMAND_LOCK_EPHEMERAL:
     case COMMAND_UNLOCK:
     case COMMAND_ADOPT:
     case COMMAND_CONFIGURE: /* command_configure_test.c has its model */

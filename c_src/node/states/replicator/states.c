@@ -273,6 +273,10 @@ static bool refuses_holder(struct node *node, struct request *request,
         request_refuse(node, request, "expired");
         return true;
     }
+    if (lock_is_ephemeral(sandbox)) {
+        request_badarg(node, request, "ephemeral");
+        return true;
+    }
     return false;
 }
 
@@ -293,7 +297,9 @@ void states_write(struct node *node, struct request *request,
         return;
     }
     if (sandbox == NULL) {
-        request_fail(node, request, ERR_NOT_FOUND);
+        request_fail(node, request,
+                     node_may_miss_epochs(node) ? ERR_NO_QUORUM
+                                                : ERR_NOT_FOUND);
         return;
     }
     if (sandbox->epoch != api->epoch) {

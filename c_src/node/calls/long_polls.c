@@ -1,0 +1,229 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Calls that are meant to wait: await_unlock, and acquire_lock with `wait`.
+ * They can last an hour, so their number is limited, and they end as soon as
+ * nobody expects their answer:
+ *
+ *   erpc gives up, or its caller exits     it removes its monitor
+ *   the caller of a gen_server call exits  this member monitors that process
+ *   the caller's node disconnects          the link goes down
+ *   the forwarding member drops the call   it sends `cancel` */
+#include "base/err.h"
+#include "base/mem.h"
+#include "etf/build.h"
+#include "etf/match.h"
+#include "node/calls/internal.h"
+
+enum { MESSAGE_SIZE_MAX = 16 };
+
+struct long_poll {
+    struct request *request;
+    bool has_monitor;
+    /* In calls->long_polls: the reference of the monitor, or a forward_key.
+     * Empty: it is not in that map. */
+    struct bytes key;
+};
+
+/* It is shorter than any reference of this member. */
+struct forward_key {
+    uint64_t member;
+    uint64_t number;
+};
+
+bool request_is_long_poll(const struct request *request)
+{
+    return request->api.type == API_AWAIT_UNLOCK || request->api.wait_ms > 0;
+}
+
+uint32_t long_polls_count(const struct node *node)
+{
+    return node->calls->long_poll_count;
+}
+
+/* Half of the requests are left to other calls, such as renewals. */
+uint32_t long_polls_max(const struct node *node)
+{
+    return (node->settings->requests_max + 1) / 2;
+}
+
+/* --- Beginning and end ---------------------------------------------------- */
+
+static int add(struct node *node, struct request *request, struct bytes key)
+{
+    struct long_poll *poll = mem_alloc(sizeof(*poll) + key.size);
+    uint8_t *room;
+
+    if (poll == NULL) {
+        return ERR_NOMEM;
+    }
+    room = (uint8_t *)(poll + 1);
+    poll->request = request;
+    poll->key = bytes_copy_to(&room, key);
+    if (key.size > 0) {
+        /* A member that has restarted uses its numbers again. */
+        (void)map_remove(&node->calls->long_polls, key);
+        if (map_put(&node->calls->long_polls, poll->key, poll) != 0) {
+            mem_free(poll);
+            return ERR_NOMEM;
+        }
+    }
+    request->long_poll = poll;
+    node->calls->long_poll_count++;
+    return 0;
+}
+
+/* A spawned call needs no monitor. A node would close the link if it were asked
+ * to monitor a process of another node. */
+static bool needs_monitor(const struct request *request)
+{
+    const struct call *call = request->call;
+    struct etf_reader reader = etf_reader_of(call->from);
+    struct etf_pid pid;
+
+    return (call->kind == CALL_GEN || call->kind == CALL_BLOCK ||
+            call->kind == CALL_REX) &&
+           etf_read_pid(&reader, &pid) == 0 &&
+           bytes_equal(pid.node, request->link->inbox_peer.name);
+}
+
+static void demonitor(struct node *node, struct link *link,
+                      struct bytes reference)
+{
+    outbox_demonitor(links_inbox(node), &link->inbox_peer, reference,
+                     peer_out(link->peer));
+}
+
+static int add_monitored(struct node *node, struct request *request)
+{
+    struct link *link = request->link;
+    struct buf reference;
+    int rv;
+
+    buf_init(&reference, INBOX_REFERENCE_SIZE_MAX);
+    rv = outbox_monitor(links_inbox(node), &link->inbox_peer,
+                        request->call->from, peer_out(link->peer), &reference);
+    if (rv == 0) {
+        rv = add(node, request, buf_bytes(&reference));
+        if (rv == 0) {
+            request->long_poll->has_monitor = true;
+        } else {
+            demonitor(node, link, buf_bytes(&reference));
+        }
+    }
+    buf_close(&reference);
+    return rv;
+}
+
+bool long_polls_admit(struct node *node, struct request *request)
+{
+    struct forward_key key = {.number = request->forward_number};
+
+    if (request->long_poll != NULL) {
+        return true;
+    }
+    if (request->link == NULL ||
+        long_polls_count(node) >= long_polls_max(node)) {
+        return false;
+    }
+    if (request->call == NULL) {
+        key.member = request->link->member->id;
+        return add(node, request, bytes_of(&key, sizeof(key))) == 0;
+    }
+    return (needs_monitor(request)
+                ? add_monitored(node, request)
+                : add(node, request, bytes_of(NULL, 0))) == 0;
+}
+
+void long_polls_forget(struct node *node, struct request *request)
+{
+    struct long_poll *poll = request->long_poll;
+
+    if (poll == NULL) {
+        return;
+    }
+    if (poll->has_monitor && request->link != NULL) {
+        demonitor(node, request->link, poll->key);
+    }
+    if (poll->key.size > 0 &&
+        map_get(&node->calls->long_polls, poll->key) == poll) {
+        (void)map_remove(&node->calls->long_polls, poll->key);
+    }
+    node->calls->long_poll_count--;
+    request->long_poll = NULL;
+    mem_free(poll);
+}
+
+/* --- Calls that nobody waits for ------------------------------------------ */
+
+/* The request is freed later in the turn, since its link may be closing. */
+void long_polls_abandon(struct node *node, struct request *request)
+{
+    if (request_is_long_poll(request)) {
+        request->link = NULL;
+        list_remove(&request->link_node);
+        list_append(&node->calls->abandoned, &request->link_node);
+    }
+}
+
+static void abandon_by_key(struct node *node, struct bytes key)
+{
+    const struct long_poll *poll = map_get(&node->calls->long_polls, key);
+
+    if (poll != NULL) {
+        long_polls_abandon(node, poll->request);
+    }
+}
+
+void long_polls_caller_down(struct node *node, struct link *link,
+                            const struct inbox_event *event)
+{
+    (void)link;
+    abandon_by_key(node, event->reference);
+}
+
+void long_polls_unwatched(struct node *node, struct link *link,
+                          const struct inbox_event *event)
+{
+    (void)link;
+    long_polls_abandon(node, (struct request *)event->owner);
+}
+
+int long_polls_receive_cancel(struct node *node, struct link *link,
+                              struct bytes body, struct blob *shared)
+{
+    struct forward_key key = {.member = link->member->id};
+    int rv = TERM_MATCH(body, AS_U64(&key.number));
+
+    (void)shared;
+    if (rv == 0) {
+        abandon_by_key(node, bytes_of(&key, sizeof(key)));
+    }
+    return rv;
+}
+
+/* If the message is lost, so is the link, and the leader drops the call. */
+static void cancel_at_leader(struct node *node, const struct request *request)
+{
+    struct link *leader = links_member(node, request->passed_to);
+    struct buf body;
+
+    if (leader != NULL) {
+        buf_init(&body, MESSAGE_SIZE_MAX);
+        etf_put_u64(&body, request->number);
+        links_tell(node, leader, "cancel", &body);
+        buf_close(&body);
+    }
+}
+
+void long_polls_turn(struct node *node)
+{
+    struct list *first;
+
+    while ((first = list_take_first(&node->calls->abandoned)) != NULL) {
+        struct request *request = LIST_ENTRY(first, struct request, link_node);
+
+        if (request->passed_to != 0) {
+            cancel_at_leader(node, request);
+        }
+        request_drop(node, request);
+    }
+}
