@@ -42,6 +42,7 @@
 -export([register/3, unregister/2, whereis/1, whereis/2, lookup/1, lookup/2,
          names/0, names/1]).
 -export([execute_with_quorum/1, execute_with_quorum/2, token/1]).
+-export([with_lock/2, with_lock/3, save_lock_state/2]).
 -export([acquire_lock/1, acquire_lock/2, renew_lock/2, renew_lock/3, release_lock/2, release_lock/3,
          await_unlock/2, await_unlock/3, locks/0, locks/1, lock_info/1, save_state/2]).
 -export([has_quorum/0, token/0, detect_partition/0, partition_report/0,
@@ -65,7 +66,7 @@
 -export([child_spec/1, start_link/1]).
 
 -export_type([enforced_policy/0, target/0, work/0, execute_options/0, execute_failure/0]).
--export_type([lock/0, lock_info/0]).
+-export_type([lock/0, held_lock/0, lock_info/0]).
 -export_type([id/0, any_id/0, epoch/0, version/0, context/0, sandbox/0, status/0, read_options/0,
               resources/0, labels/0, placement/0, options/0, changes/0, spec/0, reason/0,
               result/1, name/0, sandbox_name/0, entry/0, conflict/0, heavy/0, history/0,
@@ -107,7 +108,10 @@
                      moving => true, pinned => true, long_request_ids => true}.
 %% `moving': the sandbox is about to move to another worker. `pinned': see {@link pin/1}.
 %% `long_request_ids', only in lists: a server that may exist only for ids with `keep_for'.
--type lock() :: #{epoch := epoch(), ttl := pos_integer(), state => term()}.
+-type lock() :: #{epoch := epoch(), ttl := pos_integer(), state => term(),
+                  waited => non_neg_integer(), ephemeral => boolean()}.
+-type held_lock() :: #{id := id(), epoch := epoch(), state => term(), atom() => term()}.
+%% The argument of a function that {@link with_lock/3} runs.
 -type lock_info() :: #{id := id(), status := locked | unlocked | failed, epoch := epoch(),
                        holder := term(), ttl := pos_integer(), was_acquired := boolean(),
                        atom() => term()}.
@@ -238,6 +242,7 @@
                 | no_capacity | {no_capacity, map()} | busy | too_many_sandboxes | no_space
                 | store_unavailable | state_lost
                 | {locked, map()} | expired | too_many_locks | already_exists
+                | already_held | {lock_lost, term()}
                 | {badarg, term()} | forbidden
                 | not_a_voter | not_up | not_taken_over | not_isolated
                 | unknown_worker | worker_not_ready | moving | not_moved | pinned | sleeping
@@ -916,22 +921,54 @@ execute_with_quorum(Work) -> execute_with_quorum(Work, #{}).
 execute_with_quorum(Work, Options) ->
     traced(Options, fun(Map) -> quorate_execute:execute(Work, Map) end).
 
+%% @equiv with_lock(Id, Fun, #{})
+-spec with_lock(any_id(), fun(() -> Result) | fun((held_lock()) -> Result)) -> result(Result).
+with_lock(Id, Fun) -> with_lock(Id, Fun, #{}).
+
+%% @doc Waits for the lock of an id, runs the function, and releases the lock. Callers get their
+%% turns in the order of their arrival. See docs/guides/locks.md.
+%%
+%% The function runs in its own process. That process and its linked descendants are ended before
+%% the lock is released or can expire, and if the caller exits. An exception is raised again in the
+%% caller.
+%%
+%% Options: `wait' (60,000 ms); `ttl', `holder' and `rf' as in {@link acquire_lock/2}; `state'. With
+%% `state => true' the function's argument has the last saved `state', if there is one, and it can
+%% call {@link save_lock_state/2}. Otherwise the lock is ephemeral.
+%%
+%% Only `{error, {lock_lost, Why}}' means that the function has begun, and it may have done all or
+%% part of its work. Other errors are those of {@link acquire_lock/2}, and `already_held' inside a
+%% function that has this lock, or in one of its tasks.
+-spec with_lock(any_id(), fun(() -> Result) | fun((held_lock()) -> Result),
+                opts(#{wait => timeout(), ttl => 1000..60000, state => boolean(), holder => term(),
+                       rf => 1..7})) -> result(Result).
+with_lock(Id, Fun, Options) ->
+    with_options(Options, fun(Map) -> quorate_with_lock:run(id(Id), Fun, Map) end).
+
+%% @doc Saves a state under a lock of {@link with_lock/3} that has `state => true'. `ok' means that
+%% a majority has it on disk. After an unclear answer it repeats the write, for up to the `ttl'.
+%% Errors are those of {@link replicate_state/4}, and `expired'.
+-spec save_lock_state(held_lock(), term()) -> ok | {error, reason()}.
+save_lock_state(Lock, State) -> quorate_with_lock:save(Lock, State).
+
 %% @equiv acquire_lock(Id, #{})
 -spec acquire_lock(any_id()) -> result(lock()).
 acquire_lock(Id) -> acquire_lock(Id, #{}).
 
 %% @doc Takes the lock of an id, and returns its epoch with the last saved `state', if there is one.
-%% It never waits for another holder. The holder saves with {@link replicate_state/4} and `seq'.
+%% The holder saves with {@link replicate_state/4} and `seq'.
 %%
-%% The lock lasts `ttl' milliseconds from the moment this call was made, and {@link renew_lock/3}
-%% extends it. Nobody kills a holder whose time is over, so outside systems must check the epoch.
+%% The lock lasts `waited' + `ttl' milliseconds from the moment this call was made, and {@link
+%% renew_lock/3} extends it. Unlike {@link with_lock/3}, nothing stops a holder whose time is over.
 %% See docs/guides/locks.md.
 %%
-%% `ttl' is 10,000 by default. `holder' is for display, and this node by default. Errors:
-%% `{locked, #{epoch, holder}}', `already_exists' (the id of a sandbox), `state_lost',
-%% `too_many_locks', `unsupported'. After `timeout', the lock may be held for nobody until its `ttl'
-%% ends.
--spec acquire_lock(any_id(), opts(#{ttl => 1000..60000, holder => term(), rf => 1..7,
+%% `ttl' is 10,000 by default. With `wait' the call queues for up to that time, which is added to
+%% the default `timeout'. An `ephemeral' lock has no state, and leaves no record. `holder' is for
+%% display, and this node by default. Errors: `{locked, #{epoch, holder}}', `already_exists' (the id
+%% of a sandbox), `state_lost', `too_many_locks', `unsupported'. After `timeout', the lock may be
+%% held for nobody until its `ttl' ends.
+-spec acquire_lock(any_id(), opts(#{ttl => 1000..60000, wait => 0..3600000 | infinity,
+                                    ephemeral => boolean(), holder => term(), rf => 1..7,
                                     timeout => time_limit()})) -> result(lock()).
 acquire_lock(Id, Options) ->
     with_options(Options, fun(Map) -> quorate_locks:acquire(id(Id), Map) end).

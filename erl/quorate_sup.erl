@@ -201,6 +201,8 @@ init(#{own := Own, others := Others, capacity := Capacity, journal := Journal,
                 start => {quorate_tree_relay_limit, start_link, [MaxLoad]}},
               #{id => quorate_tree_casts, start => {quorate_tree_casts, start_link, []},
                 shutdown => infinity}, % it keeps to stop_timeout
+              #{id => quorate_lock_sup, type => supervisor, shutdown => infinity,
+                start => {quorate_lock_sup, start_link, []}},
               #{id => quorate_sandbox_sup, type => supervisor, shutdown => infinity,
                 start => {quorate_sandbox_sup, start_link, []}},
               #{id => quorate_agent, start => {quorate_agent, start_link, [Agent]},

@@ -13,7 +13,7 @@
 
 -type deadline() :: integer().
 -type kind() :: repeatable | wake | conflict | server_call | chain_write | merge | merge_once
-              | any.
+              | lock | any.
 
 -spec now_ms() -> integer().
 now_ms() -> erlang:monotonic_time(millisecond).
@@ -56,6 +56,7 @@ at_least(_, Ms) -> Ms.
 temporary(repeatable) -> [timeout, no_quorum, no_member, busy];
 temporary(wake) -> [no_capacity | temporary(repeatable)];
 temporary(conflict) -> [no_space | temporary(repeatable)];
+temporary(lock) -> [store_unavailable | temporary(repeatable)];
 %% With a request id. After `timeout' the caller also has to remember that the outcome is unknown.
 temporary(server_call) -> [no_quorum, no_member, busy, store_unavailable];
 %% `unsupported': the member may not have applied the options yet, or the cluster version.

@@ -10,10 +10,17 @@
 
 %% @doc See {@link quorate:acquire_lock/2}. A second attempt would find the first one's lock.
 -spec acquire(quorate:any_id(), map()) -> term().
+acquire(Id, #{wait := infinity} = Options) ->
+    acquire(Id, Options#{wait := ?AWAIT_MS});
 acquire(Id, Options) ->
     Args = [Id, maps:merge(#{holder => node()}, Options)],
-    supported(quorate_client:once(quorum_manager, acquire_lock, Args,
-                                  quorate_client:timeout(Options))).
+    case quorate_client:once(quorum_manager, acquire_lock, Args, timeout(Options)) of
+        %% Members of 0.12.0 lack these options.
+        {error, {badarg, {unknown_option, Key}}} when Key =:= wait; Key =:= ephemeral ->
+            {error, unsupported};
+        Answer ->
+            supported(Answer)
+    end.
 
 %% @doc See {@link quorate:renew_lock/3}.
 -spec renew(quorate:any_id(), quorate:epoch(), map()) -> term().
@@ -48,6 +55,12 @@ write_unowned(Id, State) ->
                                   quorate_client:timeout(#{}))).
 
 %% Internals
+
+timeout(#{wait := Wait} = Options)
+  when is_integer(Wait), Wait > 0, Wait =< ?AWAIT_MS, not is_map_key(timeout, Options) ->
+    Wait + quorate_client:timeout(#{});
+timeout(Options) ->
+    quorate_client:timeout(Options).
 
 read(Function, Args, Options) ->
     supported(quorate_client:read(quorum_manager, Function, Args ++ [Options], Options)).

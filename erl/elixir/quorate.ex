@@ -681,6 +681,55 @@ defmodule Quorate do
     with :ok <- Options.check_id(id), do: :quorate.check_epoch(id, epoch)
   end
 
+  @doc """
+  Waits for the [lock](locks.md) of an id, runs the function, and releases the lock. Callers get
+  their turns in the order of their arrival.
+
+      iex> Quorate.with_lock("invoice:42", fn -> :sent end)
+      {:ok, :sent}
+      iex> Quorate.with_lock("invoice:42", fn lock -> is_integer(lock.epoch) end, wait: 1_000)
+      {:ok, true}
+
+  The function runs in its own process, which inherits `$callers` and the Logger metadata. That
+  process and its linked descendants are ended before the lock is released or can expire, and if the
+  caller exits. An exception is raised again in the caller.
+
+  Options:
+
+    * `:wait` - how long to wait for the lock, also through an outage: milliseconds or `:infinity`
+      (60,000)
+    * `:ttl` - how long the lock outlasts a crashed node, from 1,000 to 60,000 ms (10,000). The
+      function may run for any time
+    * `:state` - if `true`, the function's argument has the last saved `:state`, if there is one,
+      and it can call `save_lock_state/2`. Otherwise the lock leaves nothing behind
+    * `:holder`, `:rf` - as in `Quorate.QuorumManager.acquire_lock/2`
+
+  Only `{:error, {:lock_lost, why}}` means that the function has begun, and it may have done all or
+  part of its work. Other errors: `{:locked, %{epoch: epoch, holder: holder}}` after the wait;
+  `:already_held` inside a function that has this lock, or in one of its tasks; `:already_exists` for
+  the id of a sandbox; `:unsupported` below cluster version 9.
+  """
+  @spec with_lock(id(), (() -> result) | (:quorate.held_lock() -> result), options()) ::
+          {:ok, result} | {:error, reason()}
+        when result: term()
+  def with_lock(id, fun, options \\ %{}) do
+    with :ok <- Options.check_id(id), do: :quorate.with_lock(id, fun, Options.to_map(options))
+  end
+
+  @doc """
+  Saves a state under a lock of `with_lock/3` that has `state: true`. `:ok` means that a majority
+  has it on disk. After an unclear answer it repeats the write, for up to the lock's `:ttl`.
+
+      iex> count = fn lock -> Quorate.save_lock_state(lock, Map.get(lock, :state, 0) + 1) end
+      iex> {:ok, :ok} = Quorate.with_lock("runs", count, state: true)
+      iex> Quorate.with_lock("runs", & &1.state, state: true)
+      {:ok, 1}
+      iex> Quorate.stop_sandbox("runs")
+      :ok
+  """
+  @spec save_lock_state(:quorate.held_lock(), term()) :: :ok | {:error, reason()}
+  defdelegate save_lock_state(lock, state), to: :quorate
+
   @doc "Returns whether the member that this node is attached to can reach a majority."
   @spec has_quorum() :: boolean()
   defdelegate has_quorum(), to: :quorate

@@ -17,6 +17,7 @@
 -define(ASK_MS, 5000).
 
 -record(state, {sandboxes :: quorate_local_sandboxes:sandboxes(),
+                locks :: quorate_local_locks:locks(),
                 names = quorate_local_names:new() :: quorate_local_names:names(),
                 traces = quorate_local_traces:new() :: quorate_local_traces:traces(),
                 violations = quorate_local_violations:new()
@@ -30,7 +31,8 @@
 start_link(Place) ->
     gen_server:start_link({local, ?MODULE}, ?MODULE, Place, []).
 
-%% @doc Accepts no more calls, unless there are sandboxes or names, which a member wouldn't have.
+%% @doc Accepts no more calls, unless there are sandboxes, locks or names, which a member wouldn't
+%% have.
 -spec retire() -> ok | {in_use, Dir :: file:filename_all()}.
 retire() ->
     gen_server:call(?MODULE, retire, infinity).
@@ -42,7 +44,9 @@ init(Place) ->
         {ok, Store, Records} ->
             ok = net_kernel:monitor_nodes(true),
             lists:foreach(fun check_peer/1, nodes()),
-            {ok, #state{sandboxes = quorate_local_sandboxes:new(Store, Records),
+            {Locks, Sandboxes} = lists:partition(fun quorate_local_locks:is_stored_lock/1, Records),
+            {ok, #state{sandboxes = quorate_local_sandboxes:new(Store, Sandboxes),
+                        locks = quorate_local_locks:new(Locks, Store),
                         config = quorate_local_config:new(quorate_local_store:config(Store))}};
         {error, Text} ->
             {stop, {shutdown, Text}}
@@ -50,9 +54,9 @@ init(Place) ->
 
 -spec handle_call(term(), gen_server:from(), #state{}) ->
           {reply, term(), #state{}} | {noreply, #state{}}.
-handle_call(retire, _, #state{sandboxes = Sandboxes, names = Names} = State) ->
-    case {quorate_local_sandboxes:counts(Sandboxes), quorate_local_names:count(Names)} of
-        {#{sandboxes := 0}, 0} -> {reply, ok, State#state{is_retired = true}};
+handle_call(retire, _, State) ->
+    case read(status, [], State) of
+        #{sandboxes := 0, locks := 0, names := 0} -> {reply, ok, State#state{is_retired = true}};
         _ -> {reply, {in_use, quorate_local_store:dir(store(State))}, State}
     end;
 handle_call(_, _, #state{is_retired = true} = State) ->
@@ -79,7 +83,7 @@ handle_call({configure, Expected, Action, Patch}, _,
 handle_call({configure, _, _, _}, _, #state{config = Config} = State) ->
     {reply, {stale, Config}, State};
 handle_call({_, Function, Args}, From, State) when is_list(Args) ->
-    try change(Function, Args, From, State) of
+    try call(Function, Args, From, State) of
         {later, Next} -> {noreply, Next};
         {Answer, Next} -> {reply, Answer, Next}
     catch
@@ -95,6 +99,10 @@ handle_cast(_, State) ->
 -spec handle_info(term(), #state{}) -> {noreply, #state{}}.
 handle_info({quorate, 1, Kind, Body}, State) ->
     {noreply, from_agent(Kind, Body, State)};
+handle_info({timeout, _, {quorate_local_locks, _}} = Event, State) ->
+    {noreply, lock_event(Event, State)};
+handle_info({quorate_local_locks, _, process, _, _} = Event, State) ->
+    {noreply, lock_event(Event, State)};
 handle_info({timeout, Timer, Id}, #state{sandboxes = Sandboxes} = State) ->
     {noreply, State#state{sandboxes = quorate_local_sandboxes:timeout(Timer, Id, Sandboxes)}};
 handle_info({'DOWN', Ref, process, _, _}, #state{traces = Traces} = State) ->
@@ -181,7 +189,23 @@ check_peer(Node) ->
                   end
           end).
 
+%% Internals: locks
+
+lock_event(Event, #state{locks = Before} = State) ->
+    {Locks, Store} = quorate_local_locks:event(Event, Before, store(State)),
+    with_locks(Locks, Store, State).
+
+with_locks(Locks, Store, #state{sandboxes = Sandboxes} = State) ->
+    State#state{locks = Locks, sandboxes = quorate_local_sandboxes:put_store(Store, Sandboxes)}.
+
 %% Internals: calls
+
+call(Function, Args, From, #state{sandboxes = Sandboxes, locks = Before} = State) ->
+    IsSandbox = fun(Id) -> quorate_local_sandboxes:has(Id, Sandboxes) end,
+    case quorate_local_locks:call({Function, Args}, From, IsSandbox, Before, store(State)) of
+        {Answer, Locks, Store} -> {Answer, with_locks(Locks, Store, State)};
+        none -> change(Function, Args, From, State)
+    end.
 
 change(register, [Name, Pid, Meta], _, #state{sandboxes = Before, names = Names} = State) ->
     {Epoch, Sandboxes} = quorate_local_sandboxes:next_epoch(Before),
@@ -300,8 +324,8 @@ read(token, Options, State) ->
         #{required := Count} when Count > 1 -> {error, {too_few_members, 1}};
         #{} -> {ok, quorate_local_store:last_epoch(store(State)) + 1}
     end;
-read(status, _, #state{sandboxes = All, names = Names} = State) ->
-    (quorate_local_sandboxes:counts(All))#{
+read(status, _, #state{sandboxes = All, locks = Locks, names = Names} = State) ->
+    (maps:merge(quorate_local_sandboxes:counts(All), quorate_local_locks:counts(Locks)))#{
       name => local, mode => local, version => read(version, [], State), quorum => true,
       consistency => linearizable, members => 0, workers => 1, failure_tolerance => 0,
       names => quorate_local_names:count(Names),

@@ -5,7 +5,7 @@
 %% the rules that only cause a warning.
 -module(quorate_local_input).
 
--export([id/1, name/1, options/2, sandbox_options/2, bytes/3]).
+-export([id/1, epoch/1, name/1, options/2, sandbox_options/2, bytes/3]).
 
 -define(CHANGEABLE, [resources, rf, priority, conflict, allow_move, checkpoint, restarts,
                      sleep_after, placement, history, timers, periodic_timers, patches, store,
@@ -22,6 +22,10 @@ id(Id) when is_list(Id) ->
         error:badarg -> bad(id)
     end;
 id(_) -> bad(id).
+
+-spec epoch(term()) -> quorate:epoch().
+epoch(Epoch) when is_integer(Epoch), Epoch >= 0 -> Epoch;
+epoch(_) -> bad(epoch).
 
 %% @doc Returns the key of a name, by which names are sorted.
 -spec name(term()) -> binary().
@@ -65,6 +69,10 @@ bytes(Term, Max, What) ->
 %% Internals
 
 is_valid(rf, Rf) -> is_integer(Rf) andalso Rf >= 1 andalso Rf =< 7;
+is_valid(ttl, Ms) -> is_integer(Ms) andalso Ms >= 1000 andalso Ms =< 60000;
+is_valid(wait, Ms) -> is_integer(Ms) andalso Ms >= 0 andalso Ms =< 3600000;
+is_valid(ephemeral, Value) -> is_boolean(Value);
+is_valid(holder, Holder) -> byte_size(quorate_untrusted:encode(Holder)) - 1 =< 512;
 is_valid(priority, Priority) -> is_integer(Priority) andalso Priority >= 0 andalso Priority =< 9;
 is_valid(mode, Mode) -> Mode =:= strong orelse Mode =:= available;
 is_valid(store, Store) -> Store =:= members orelse Store =:= postgres;

@@ -8,7 +8,8 @@
 -module(quorate_local_sandboxes).
 -compile({no_auto_import, [put/2]}).
 
--export([new/2, store/1, next_epoch/1, counts/1, servers/1, specification/2]).
+-export([new/2, store/1, put_store/2, has/2, next_epoch/1, counts/1, servers/1]).
+-export([specification/2]).
 -export([create/6, stop/3, sleep/2, wake/3, retry/2, change/3, pin/3, get/2, list/2]).
 -export([write/5, write_chain/5, stored/2, delete_state/3, revert/5]).
 -export([attached/2, lost/1, report/4, timeout/3]).
@@ -65,6 +66,13 @@ new(Store, Records) ->
 
 -spec store(sandboxes()) -> quorate_local_store:store().
 store(#sandboxes{store = Store}) -> Store.
+
+%% @doc Takes the store back from quorate_local_locks, which draws epochs from it too.
+-spec put_store(quorate_local_store:store(), sandboxes()) -> sandboxes().
+put_store(Store, All) -> All#sandboxes{store = Store}.
+
+-spec has(term(), sandboxes()) -> boolean().
+has(Id, #sandboxes{entries = Entries}) -> gb_trees:is_defined(quorate_local_input:id(Id), Entries).
 
 -spec next_epoch(sandboxes()) -> {quorate:epoch(), sandboxes()}.
 next_epoch(#sandboxes{store = Store} = All) ->

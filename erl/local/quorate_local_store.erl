@@ -4,7 +4,7 @@
 %%
 %% ```
 %%   epoch       a number that is greater than every epoch that was granted
-%%   N.sandbox   id, specification and options of the sandbox that was created under epoch N
+%%   N.sandbox   id, specification and options of the sandbox or lock created under epoch N
 %%   N.state     version and bytes of its state
 %%   config      the configuration and its history (quorate_local_config)
 %%   lock-*      see quorate_local_lock

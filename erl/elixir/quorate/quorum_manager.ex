@@ -88,14 +88,15 @@ defmodule Quorate.QuorumManager do
     do: :quorate.execute_with_quorum(work, Options.to_map(options))
 
   @doc """
-  Takes the lock of an id, and returns its epoch with the last saved `:state`, if there is one. It
-  never waits for another holder.
+  Takes the lock of an id, and returns its epoch with the last saved `:state`, if there is one.
 
-  The lock lasts `:ttl` milliseconds from the moment this call was made, and `renew_lock/3` extends
-  it. Nobody kills a holder whose time is over, so outside systems must check the epoch.
+  The lock lasts `:waited` + `:ttl` milliseconds from the moment this call was made, and
+  `renew_lock/3` extends it. Unlike `Quorate.with_lock/3`, nothing stops a holder whose time is over.
 
-  Options: `:ttl`, from 1,000 to 60,000 (10,000); `:holder`, any term for display (this node);
-  `:rf`; `:timeout`. Errors: `{:locked, %{epoch: epoch, holder: holder}}`, `:already_exists` (the
+  Options: `:ttl`, from 1,000 to 60,000 (10,000); `:wait`, how long to queue for the lock (0), which
+  is added to the default `:timeout`; `:ephemeral`, for a lock without a state that leaves no
+  record; `:holder`, any term for display (this node); `:rf`; `:timeout`.
+  Errors: `{:locked, %{epoch: epoch, holder: holder}}`, `:already_exists` (the
   id of a sandbox), `:state_lost`, `:too_many_locks`, `:unsupported`. After `:timeout`, the lock may
   be held for nobody until its `:ttl` ends.
 

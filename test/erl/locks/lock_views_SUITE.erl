@@ -158,7 +158,13 @@ the_command_line(Config) ->
                   {<<"quorum_manager:release_lock">>, iolist_to_binary(["billing, ", Number]),
                    <<"ok">>},
                   {<<"quorate:stop_sandbox">>, <<"idle">>, <<"ok">>}],
-                 audited(T, A)).
+                 audited(T, A)),
+
+    %% A string is a list of numbers, but people read it as text.
+    _ = acquire(T, A, <<"text">>, "ann"),
+    {0, WithText, <<>>} = cli(T, A, ["locks", "--prefix", "text"]),
+    has(WithText, " ann\n$"),
+    ?assertMatch(#{<<"locks">> := [#{<<"holder">> := <<"ann">>}]}, api(A, "locks?prefix=text")).
 
 audited(T, A) ->
     {0, Json, _} = cli(T, A, ["audit", "-o", "json"]),

@@ -69,9 +69,6 @@ refuses_isolation(Node) ->
                 {quorate_server, call, [{ct_isolated_server, 1}, get, 30000]}]],
     ?assertEqual({error, unsupported},
                  quorate_ct:call(Node, quorate, enforce_sandbox_isolation, ["ct_server/1", #{}])),
-    [?assertEqual({error, unsupported}, quorate_ct:call(Node, quorate, Function, Args))
-     || {Function, Args} <- [{acquire_lock, [a]}, {renew_lock, [a, 1]}, {release_lock, [a, 1]},
-                             {await_unlock, [a, 1]}, {save_state, [a, 1]}, {locks, []}]],
     ?assertMatch([#{id := <<"ct_server/1">>}], quorate_ct:call(Node, quorate, sandboxes, [])).
 
 %% A damaged file is never taken for an empty state.

@@ -1,0 +1,52 @@
+# SPDX-License-Identifier: Apache-2.0
+defmodule Quorate.WithLockTest do
+  # What is particular to Elixir. with_lock_SUITE has the rest.
+  use ExUnit.Case
+
+  test "the function has the caller's $callers and Logger metadata" do
+    Logger.metadata(request_id: "r1")
+    seen = fn -> {Process.get(:"$callers"), Logger.metadata()} end
+    assert Quorate.with_lock("inherits", seen) == {:ok, {[self()], [request_id: "r1"]}}
+  end
+
+  test "an exception is raised in the caller, after the release" do
+    assert_raise ArgumentError, "no", fn ->
+      Quorate.with_lock("raises", fn -> raise ArgumentError, "no" end)
+    end
+
+    assert Quorate.with_lock("raises", fn -> :free end, wait: 0) == {:ok, :free}
+  end
+
+  test "a registry outlives the function, and its tasks and supervisors don't" do
+    start_supervised!({Registry, keys: :unique, name: __MODULE__})
+    registry = Process.whereis(__MODULE__.PIDPartition0)
+
+    {:ok, started} =
+      Quorate.with_lock("tasks", fn ->
+        {:ok, _} = Registry.register(__MODULE__, :key, 1)
+        {:ok, supervisor} = Task.Supervisor.start_link()
+        {:ok, child} = Task.Supervisor.start_child(supervisor, &sleep_trapping/0)
+        [supervisor, child, Task.async(&sleep_trapping/0).pid]
+      end)
+
+    assert Enum.filter(started, &Process.alive?/1) == []
+    assert Process.alive?(registry)
+  end
+
+  test "a task of the function can't wait for the same lock" do
+    again = fn -> Quorate.with_lock("again", fn -> :never end, wait: :infinity) end
+    in_task = fn fun -> fn -> fun |> Task.async() |> Task.await(:infinity) end end
+
+    assert Quorate.with_lock("again", in_task.(in_task.(again))) ==
+             {:ok, {:error, :already_held}}
+  end
+
+  test "nil is no id" do
+    assert Quorate.with_lock(nil, fn -> :never end) == {:error, {:badarg, :id}}
+  end
+
+  defp sleep_trapping do
+    Process.flag(:trap_exit, true)
+    Process.sleep(:infinity)
+  end
+end
