@@ -41,7 +41,7 @@ handle_call(next, _From, {Lock, Last} = State) ->
     Number = Last + 1,
     case lock_client:save(Lock, Number) of
         {ok, NewLock} -> {reply, Number, {NewLock, Number}};
-        {error, Reason} -> {stop, {not_saved, Reason}, State}
+        {error, Reason} -> {stop, {shutdown, {lock_lost, Reason}}, State}
     end.
 
 -spec handle_cast(term(), state()) -> {noreply, state()}.

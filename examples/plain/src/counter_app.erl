@@ -14,7 +14,7 @@ start(_Type, []) ->
 stop(_State) ->
     ok.
 
-%% A holder that loses its lock exits, and is restarted as a standby.
+%% A holder exits if its service crashes, and is restarted as a standby.
 -spec init([node()]) -> {ok, {supervisor:sup_flags(), [supervisor:child_spec()]}}.
 init(Members) ->
     Holder = #{id => counter,

@@ -5,90 +5,71 @@
 -export_type([lock/0, saved/0]).
 
 -define(TTL_MS, 10000).
-%% Short enough to try several members before the lock expires.
--define(CALL_MS, 2000).
--define(PAUSE_MS, 250).
+-define(CALL_MS, 2000).  % short enough to try several members before the lock expires
+-define(WAIT_MS, 5000).  % a frozen member can delay a failover by twice as long
 
--record(lock, {members :: [node(), ...],  % the first has answered last
-               id :: binary(),
-               epoch :: pos_integer(),
-               seq = 1 :: pos_integer(),  % of the next write
-               held_until :: integer()}).
--opaque lock() :: #lock{}.
+-opaque lock() :: #{members := [node(), ...], id := binary(), epoch := pos_integer(),
+                    seq := pos_integer(), held_until => integer()}.
 -type saved() :: {ok, State :: term()} | none.
 
-%% Waits until this node has the lock.
+%% Waits until this node has the lock. The renewal gives it a full ttl, however long that took.
 -spec acquire([node(), ...], binary()) -> {lock(), saved()}.
 acquire(Members, Id) ->
-    Options = #{ttl => ?TTL_MS, holder => node()},
-    case call(Members, {quorum_manager, acquire_lock, [Id]}, Options) of
-        {{ok, #{epoch := Epoch} = Granted}, SentAt, Ordered} ->
-            Lock = #lock{members = Ordered, id = Id, epoch = Epoch, held_until = SentAt + ?TTL_MS},
-            {Lock, saved(Granted)};
-        {{error, {locked, #{epoch := Epoch}}}, _, Ordered} ->
-            await_unlock(hd(Ordered), Id, Epoch),
+    Options = #{wait => ?WAIT_MS, timeout => 2 * ?WAIT_MS, ttl => ?TTL_MS, holder => node()},
+    case call(Members, quorum_manager, acquire_lock, [Id], Options) of
+        {{ok, #{epoch := Epoch} = Grant}, _, Ordered} ->
+            case renew(#{members => Ordered, id => Id, epoch => Epoch, seq => 1}) of
+                {ok, Lock} -> {Lock, saved(Grant)};
+                {error, _} -> acquire(Ordered, Id)
+            end;
+        {{error, {locked, _}}, _, Ordered} ->
             acquire(Ordered, Id);
         {{error, Reason}, _, Ordered} ->
             logger:error("can't acquire the lock ~ts: ~0p", [Id, Reason]),
-            timer:sleep(?TTL_MS),
+            timer:sleep(?WAIT_MS),
             acquire(Ordered, Id)
     end.
 
 saved(#{state := State}) -> {ok, State};
 saved(#{}) -> none.
 
-%% The timeout limits how long a frozen member can delay a failover.
-await_unlock(Member, Id, Epoch) ->
-    case ask(Member, {quorum_manager, await_unlock, [Id, Epoch]}, #{timeout => ?TTL_MS}) of
-        ok -> ok;
-        {error, _} -> timer:sleep(?PAUSE_MS)
-    end.
-
 -spec renew(lock()) -> {ok, lock()} | {error, term()}.
-renew(#lock{members = Members, id = Id, epoch = Epoch} = Lock) ->
-    case call(Members, {quorum_manager, renew_lock, [Id, Epoch]}, #{}) of
-        {ok, SentAt, Ordered} -> {ok, Lock#lock{members = Ordered, held_until = SentAt + ?TTL_MS}};
-        {{error, Reason}, _, _} -> {error, Reason}
+renew(#{members := Members, id := Id, epoch := Epoch} = Lock) ->
+    case call(Members, quorum_manager, renew_lock, [Id, Epoch], #{timeout => ?CALL_MS}) of
+        {ok, SentAt, Ordered} -> {ok, Lock#{members := Ordered, held_until => SentAt + ?TTL_MS}};
+        {Error, _, _} -> Error
     end.
 
 %% Only one process may save. A repeated write keeps its seq, so it can't replace a later write.
 -spec save(lock(), term()) -> {ok, lock()} | {error, term()}.
-save(#lock{members = Members, id = Id, epoch = Epoch, seq = Seq} = Lock, State) ->
-    case call(Members, {state_replicator, replicate_state, [Id, Epoch, State]}, #{seq => Seq}) of
-        {{ok, _}, _, Ordered} -> {ok, Lock#lock{members = Ordered, seq = Seq + 1}};
-        {{error, Reason}, _, _} -> {error, Reason}
+save(#{members := Members, id := Id, epoch := Epoch, seq := Seq} = Lock, State) ->
+    Options = #{seq => Seq, timeout => ?CALL_MS},
+    case call(Members, state_replicator, replicate_state, [Id, Epoch, State], Options) of
+        {{ok, _}, _, Ordered} -> {ok, Lock#{members := Ordered, seq := Seq + 1}};
+        {Error, _, _} -> Error
     end.
 
 %% One attempt is enough, because the lock expires anyway.
--spec release(lock()) -> ok.
-release(#lock{members = [Member | _], id = Id, epoch = Epoch}) ->
-    _ = ask(Member, {quorum_manager, release_lock, [Id, Epoch]}, #{timeout => ?CALL_MS}),
-    ok.
+-spec release(lock()) -> term().
+release(#{members := [Member | _], id := Id, epoch := Epoch}) ->
+    rpc:call(Member, quorum_manager, release_lock, [Id, Epoch], ?CALL_MS).
 
 -spec epoch(lock()) -> pos_integer().
-epoch(#lock{epoch = Epoch}) -> Epoch.
+epoch(#{epoch := Epoch}) -> Epoch.
 
 %% Nobody else gets the lock before this erlang:monotonic_time(millisecond), unless it is released.
 -spec held_until(lock()) -> integer().
-held_until(#lock{held_until = Time}) -> Time.
+held_until(#{held_until := Time}) -> Time.
 
-%% Returns the first clear answer, the time at which its request was sent, and the members,
-%% beginning with the member that answered.
-call([Member | Others] = Members, {_, Function, _} = Call, Options) ->
+%% Returns the first clear answer, when its request was sent, and the members from that one on.
+call([Member | Others] = Members, Module, Function, Args, #{timeout := Timeout} = Options) ->
     SentAt = erlang:monotonic_time(millisecond),
-    case ask(Member, Call, Options#{timeout => ?CALL_MS}) of
-        {error, Reason} when Reason =:= timeout; Reason =:= noconnection;
-                             Reason =:= no_quorum; Reason =:= busy ->
-            logger:warning("~p at ~p: ~p, trying the next member", [Function, Member, Reason]),
-            timer:sleep(?PAUSE_MS),
-            call(Others ++ [Member], Call, Options);
+    case rpc:call(Member, Module, Function, Args ++ [Options], Timeout) of
+        {Tag, Reason} when Tag =:= badrpc; Reason =:= timeout; Reason =:= no_quorum;
+                           Reason =:= busy; Reason =:= store_unavailable ->
+            logger:warning("~p at ~p: ~0p, trying the next member", [Function, Member, Reason]),
+            timer:sleep(250),
+            call(Others ++ [Member], Module, Function, Args, Options);
         Answer ->
             {Answer, SentAt, Members}
-    end.
-
-ask(Member, {Module, Function, Args}, #{timeout := Timeout} = Options) ->
-    try
-        erpc:call(Member, Module, Function, Args ++ [Options], Timeout)
-    catch
-        error:{erpc, Reason} -> {error, Reason}
     end.

@@ -1,84 +1,93 @@
-%% Runs a service while this node holds a lock, and kills it before the lock can expire.
-%% A call to a member can block, so a second process acquires and renews the lock.
+%% Runs a service while this node holds a lock, and kills it before the lock can expire. Calls to
+%% members and the service's start can block, so two other processes make them.
 -module(lock_holder).
 -behaviour(gen_statem).
 
 -export([start_link/3]).
--export([init/1, callback_mode/0, standby/3, active/3, terminate/3]).
+-export([init/1, callback_mode/0, handle_event/4, terminate/3]).
 
 -define(RENEW_MS, 3000).
-%% The time that a busy node may need to notice its deadline and to kill the service.
--define(MARGIN_MS, 1000).
+-define(MARGIN_MS, 1000).  % for a busy node to notice the deadline, and to kill the service
 
--record(data, {module :: module(),
-               renewer :: pid(),
-               lock :: lock_client:lock() | undefined,
-               service :: pid() | undefined}).
-
-%% Module:start_link(Lock, Saved) starts the service. It must return at once, because this
-%% process can't watch the deadline meanwhile.
+%% Module:start_link(Lock, Saved) starts the service, which may be a supervisor.
 -spec start_link([node(), ...], binary(), module()) -> gen_statem:start_ret().
 start_link(Members, Id, Module) ->
-    gen_statem:start_link(?MODULE, {Members, Id, Module}, []).
+    gen_statem:start_link(?MODULE, #{members => Members, id => Id, module => Module}, []).
 
--spec callback_mode() -> state_functions.
-callback_mode() ->
-    state_functions.
+-spec callback_mode() -> handle_event_function.
+callback_mode() -> handle_event_function.
 
--spec init({[node(), ...], binary(), module()}) -> {ok, standby, #data{}}.
-init({Members, Id, Module}) ->
+-spec init(map()) -> {ok, standby, map()}.
+init(Data) ->
     process_flag(trap_exit, true),
-    Holder = self(),
-    Renewer = proc_lib:spawn_link(fun() -> acquire(Holder, Members, Id) end),
-    {ok, standby, #data{module = Module, renewer = Renewer}}.
+    process_flag(priority, high),
+    {ok, standby, start_renewer(Data)}.
 
--spec standby(info, term(), #data{}) -> gen_statem:event_handler_result(active).
-standby(info, {acquired, Lock, Saved}, #data{module = Module} = Data) ->
-    {ok, Service} = Module:start_link(Lock, Saved),
+-spec handle_event(info | state_timeout, term(), standby | active, map()) ->
+          gen_statem:event_handler_result(standby | active).
+handle_event(info, {acquired, Lock, Saved}, standby, #{module := Module} = Data) ->
     logger:notice("~p is active under epoch ~b", [Module, lock_client:epoch(Lock)]),
-    {next_state, active, Data#data{lock = Lock, service = Service}, deadline(Lock)};
-standby(info, {'EXIT', _Renewer, Reason}, _Data) ->
-    {stop, Reason}.
-
--spec active(info | state_timeout, term(), #data{}) -> gen_statem:event_handler_result(active).
-active(info, {renewed, Lock}, Data) ->
-    {keep_state, Data#data{lock = Lock}, deadline(Lock)};
-active(state_timeout, deadline, _Data) ->
-    {stop, {shutdown, not_renewed}};
-active(info, {'EXIT', _RenewerOrService, Reason}, _Data) ->
-    {stop, Reason}.
+    Runner = proc_lib:spawn_link(fun() -> run(Module, Lock, Saved) end),
+    {next_state, active, Data#{lock => Lock, runner => Runner}, deadline(Lock)};
+handle_event(info, {renewed, Lock}, active, Data) ->
+    {keep_state, Data#{lock := Lock}, deadline(Lock)};
+handle_event(state_timeout, deadline, active, Data) ->
+    stand_by(not_renewed, Data);
+handle_event(info, {'EXIT', Pid, Reason}, State, #{renewer := Renewer} = Data)
+  when Pid =:= Renewer; State =:= active, Pid =:= map_get(runner, Data) ->
+    case Reason of
+        {shutdown, {lock_lost, Why}} -> stand_by(Why, Data);
+        _ -> {stop, Reason}
+    end;
+handle_event(info, _FromAnEarlierLock, _State, _Data) ->
+    keep_state_and_data.
 
 %% The standby starts as soon as the lock is released, so the service must have stopped by then.
--spec terminate(term(), standby | active, #data{}) -> ok.
-terminate(_Reason, standby, #data{renewer = Renewer}) ->
-    kill(Renewer);
-terminate(_Reason, active, #data{renewer = Renewer, service = Service, lock = Lock}) ->
-    kill(Service),
-    kill(Renewer),
+-spec terminate(term(), standby | active, map()) -> term().
+terminate(_Reason, standby, #{renewer := Renewer}) ->
+    kill_tree(Renewer);
+terminate(_Reason, active, #{renewer := Renewer, runner := Runner, lock := Lock}) ->
+    kill_tree(Runner),
+    kill_tree(Renewer),
     lock_client:release(Lock).
+
+%% Losing the lock is no crash: an outage would exceed any supervisor's restart limit.
+stand_by(Why, #{module := Module} = Data) ->
+    terminate(Why, active, Data),
+    logger:warning("~p has lost its lock: ~0p", [Module, Why]),
+    {next_state, standby, start_renewer(Data)}.
 
 deadline(Lock) ->
     {state_timeout, lock_client:held_until(Lock) - ?MARGIN_MS, deadline, [{abs, true}]}.
 
-kill(Pid) ->
-    Monitor = monitor(process, Pid),
-    exit(Pid, kill),
-    receive {'DOWN', Monitor, process, Pid, _} -> ok end.
-
-%% The second process
-
--spec acquire(pid(), [node(), ...], binary()) -> no_return().
-acquire(Holder, Members, Id) ->
-    {Lock, Saved} = lock_client:acquire(Members, Id),
-    Holder ! {acquired, Lock, Saved},
-    renew(Holder, Lock).
+start_renewer(#{members := Members, id := Id} = Data) ->
+    Holder = self(),
+    Data#{renewer => proc_lib:spawn_link(fun() ->
+        {Lock, Saved} = lock_client:acquire(Members, Id),
+        Holder ! {acquired, Lock, Saved},
+        renew(Holder, Lock)
+    end)}.
 
 renew(Holder, Lock) ->
     timer:sleep(?RENEW_MS),
     case lock_client:renew(Lock) of
-        {ok, Renewed} ->
-            Holder ! {renewed, Renewed},
-            renew(Holder, Renewed);
-        {error, Reason} ->
-            exit({shutdown, Reason})
+        {ok, Renewed} -> Holder ! {renewed, Renewed}, renew(Holder, Renewed);
+        {error, Reason} -> exit({shutdown, {lock_lost, Reason}})
     end.
+
+run(Module, Lock, Saved) ->
+    process_flag(trap_exit, true),
+    {ok, Service} = Module:start_link(Lock, Saved),
+    receive {'EXIT', _ServiceOrHolder, Reason} -> kill_tree(Service), exit(Reason) end.
+
+%% A child that traps exits would outlive its parent, so each process gets its own kill.
+kill_tree(Root) ->
+    Monitors = [{monitor(process, Pid), exit(Pid, kill)} || Pid <- suspend_tree(Root)],
+    [receive {'DOWN', Monitor, _, _, _} -> ok end || {Monitor, _} <- Monitors].
+
+suspend_tree(Pid) ->
+    Candidates = try erlang:suspend_process(Pid), element(2, process_info(Pid, links))
+                 catch error:_ -> processes()  % it has exited
+                 end,
+    [Pid | [Below || Child <- Candidates, is_pid(Child), node(Child) =:= node(),
+                     process_info(Child, parent) =:= {parent, Pid}, Below <- suspend_tree(Child)]].
