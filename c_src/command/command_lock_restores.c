@@ -166,6 +166,7 @@ void apply_recover_ephemeral_locks(struct apply *apply)
     while (next != NULL) {
         struct sandbox *sandbox = registry_sandbox(registry, next->id);
 
+        ensure(sandbox != NULL);
         next = records_after(registry, RECORDS_LOCKS, sandbox->id);
         if (lock_is_ephemeral(sandbox)) {
             apply_remove_sandbox(apply, sandbox);
