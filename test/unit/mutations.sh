@@ -216,6 +216,8 @@ try cancel_stays_at_the_member c_src/node/calls/long_polls.c 's/request->passed_
     node/locks/queues_test waiters_that_are_gone_leave_the_queue
 try old_waiter_keeps_its_id c_src/node/locks/taking.c 's/if (has_outlived_id/if (false \&\& has_outlived_id/' \
     node/locks/queues_test an_old_waiter_gets_its_turn
+try merge_seals_the_holders_epoch c_src/node/merging/export.c 's/sandbox->epoch + 1/0/' \
+    node/locks/sealing_test a_merge_fences_a_lock_of_its_own_entry
 try first_attempt_outlives_its_term c_src/node/calls/routes.c \
     's/request->forward_term == consensus_term(node)/true/' \
     node/calls/requests_test a_forwarded_call_of_an_earlier_term_has_no_effect

@@ -7,6 +7,7 @@
 #include "api/stored.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/numbers.h"
 #include "etf/build.h"
 #include "node/merging/internal.h"
 #include "registry/locks.h"
@@ -157,7 +158,10 @@ static void take(struct node *node, struct request *request)
     copy = registry_copy_with_state(&node->machine.registry, sandbox);
     if (copy == NULL) {
         states_address(&seal, sandbox->id, registry_replica_set_of(sandbox));
-        seal.epoch = command_epoch(&node->machine, node->machine.applied_index);
+        /* The entry that suspended the cluster may have granted an epoch. */
+        seal.epoch =
+            u64_max(command_epoch(&node->machine, node->machine.applied_index),
+                    sandbox->epoch + 1);
     } else {
         fill_seal_of_copy(copy, &seal);
     }

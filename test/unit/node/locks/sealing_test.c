@@ -69,13 +69,10 @@ static void a_first_write_during_the_seal_is_no_loss(void **state)
     assert_ok(seal_rv);
 }
 
-/* Commands of one turn share an entry, and so an epoch. */
-static void a_final_backup_fences_a_lock_of_its_own_entry(void **state)
+/* Commands of one turn share an entry, and so an epoch, which this returns. */
+static unsigned long long lock_and_stop(struct fixture *f,
+                                        const struct command *stop)
 {
-    struct fixture *f = *state;
-    struct remote *caller = fixture_connect(f, 0, "c@127.0.0.1", 0);
-    unsigned long long epoch;
-
     /* These are the last entries that a new cluster writes by itself. */
     await(f, f->node->machine.version == COMMAND_VERSION_MAX &&
                  f->node->machine.directory.count == 1 &&
@@ -89,17 +86,43 @@ static void a_final_backup_fences_a_lock_of_its_own_entry(void **state)
                                            .holder = bytes_of_string("w\001c")},
                                   .replica_count = 1,
                                   .replicas = {f->node->self->id}});
-    consensus_submit(f->node, &(struct command){.type = COMMAND_BACKUP_STOP,
-                                                .backup.run = 1});
-    await(f, mode_is_stopped(&f->node->machine));
-    epoch = find(f)->sandbox->epoch;
-    assert_int_equal(epoch, consensus_applied_epoch(f->node));
-    assert_has(ask(f, caller, "backup_manager", "export",
-                   "[#{id => \"a\", birth => %llu, seal => true}]", epoch),
-               "{ok,");
+    consensus_submit(f->node, stop);
+    await(f, !mode_may_place(&f->node->machine));
+    assert_int_equal(find(f)->sandbox->epoch, consensus_applied_epoch(f->node));
+    return find(f)->sandbox->epoch;
+}
+
+static void assert_fenced(struct fixture *f, struct remote *caller,
+                          unsigned long long epoch)
+{
     assert_has(ask(f, caller, "state_replicator", "replicate_state",
                    "[\"a\", %llu, late, #{seq => 1}]", epoch),
                "{error,{stale_epoch,");
+}
+
+static void a_final_backup_fences_a_lock_of_its_own_entry(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *caller = fixture_connect(f, 0, "c@127.0.0.1", 0);
+    unsigned long long epoch = lock_and_stop(
+        f, &(struct command){.type = COMMAND_BACKUP_STOP, .backup.run = 1});
+
+    assert_has(ask(f, caller, "backup_manager", "export",
+                   "[#{id => \"a\", birth => %llu, seal => true}]", epoch),
+               "{ok,");
+    assert_fenced(f, caller, epoch);
+}
+
+static void a_merge_fences_a_lock_of_its_own_entry(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *caller = fixture_connect(f, 0, "c@127.0.0.1", 0);
+    unsigned long long epoch = lock_and_stop(
+        f, &(struct command){.type = COMMAND_SUSPEND,
+                             .merge = {.cluster = 7, .attempt = 1}});
+
+    assert_has(ask(f, caller, "cluster_merger", "take", "[\"a\"]"), "{ok,");
+    assert_fenced(f, caller, epoch);
 }
 
 int main(void)
@@ -110,6 +133,7 @@ int main(void)
         TEST(a_state_from_before_the_seal_is_missed),
         TEST(a_first_write_during_the_seal_is_no_loss),
         TEST(a_final_backup_fences_a_lock_of_its_own_entry),
+        TEST(a_merge_fences_a_lock_of_its_own_entry),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
