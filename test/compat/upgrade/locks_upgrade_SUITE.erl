@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% Locks need cluster version 8. Members of 0.11.0 and a hold of the version keep them from being
-%% created, and workers of 0.11.0 never meet them.
+%% created, and workers of 0.11.0 never meet them. Waiters and ephemeral locks need version 9.
 -module(locks_upgrade_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
@@ -14,7 +14,7 @@
 
 suite() -> [{timetrap, {minutes, 3}}].
 
-all() -> [locks_wait_for_the_version, an_old_worker_meets_no_lock].
+all() -> [locks_wait_for_the_version, waiters_wait_for_the_version, an_old_worker_meets_no_lock].
 
 init_per_testcase(Case, Config) -> ct_evicting:begin_case(Case, Config).
 
@@ -58,6 +58,40 @@ refuses(T, Member) ->
     ?assertEqual([], ask(T, Member, {quorum_manager, locks}, [])),
     ?assertMatch(#{cluster_version := 7, locks := 0, sandboxes := 0}, status(T, Member)).
 
+%% A lock that 0.12.0 has granted lasts through the upgrade, and is then handed to a waiter.
+waiters_wait_for_the_version(Config) ->
+    Context = ?config(context, Config),
+    Voters = lists:zip(["a", "b", "c"], quorate_ct:free_ports(3)),
+    [A, B, C] = All = [quorate_ct:member(Context, Name, Voters, []) || {Name, _} <- Voters],
+    T = #{context => Context, worker => quorate_ct:node(Context, "plain"), members => All},
+    At = ct_stored_locks:at(map_get(worker, T), A),
+    _ = [ct_evicting:start(T, of_release("0.12.0", Member)) || Member <- All],
+    _ = [?awaitMatch(#{cluster_version := 8}, status(T, Member)) || Member <- All],
+    Epoch = ct_stored_locks:hold(At, ?ID, kept, 60000),
+    restart(T, [A]),
+    ?assertMatch(#{held := true}, ask(T, A, {quorum_manager, hold_cluster_version}, [])),
+    _ = [begin lead(T, Leader), refuses_waiters(T, A) end || Leader <- [B, A]],
+
+    restart(T, [B, C]),
+    _ = [refuses_waiters(T, Member) || Member <- All],
+    restart(T, [of_release("0.12.0", C)]),
+    ?assertMatch(#{cluster_version := 8, locks := 1}, status(T, C)),
+
+    ?assertMatch(#{held := false}, ask(T, A, {quorum_manager, release_cluster_version}, [])),
+    restart(T, [C]),
+    _ = [?awaitMatch(#{cluster_version := ?NEWEST_VERSION}, status(T, Member)) || Member <- All],
+    ?assertEqual(ok, ask(T, A, {quorum_manager, renew_lock}, [?ID, Epoch])),
+    {ok, _} = timer:apply_after(300, ct_stored_locks, release, [At, ?ID, Epoch]),
+    ?assertMatch({ok, #{state := kept, ephemeral := false}},
+                 ask(T, C, {quorum_manager, acquire_lock},
+                     [?ID, #{wait => 30000, ephemeral => true}])).
+
+refuses_waiters(T, Member) ->
+    _ = [?assertEqual({error, unsupported},
+                      ask(T, Member, {quorum_manager, acquire_lock}, [Id, Options]))
+         || Id <- [?ID, <<"new">>], Options <- [#{wait => 1000}, #{ephemeral => true}]],
+    ?assertMatch({error, {locked, _}}, ask(T, Member, {quorum_manager, acquire_lock}, [?ID])).
+
 %% One lock is held, and the other is evicted. Their ids are those of servers, whose calls would
 %% wake or create them.
 an_old_worker_meets_no_lock(Config) ->
@@ -95,8 +129,10 @@ an_old_worker_meets_no_lock(Config) ->
 
 %% Internals
 
-old(Member) ->
-    Member#{program => upgrade_release:path(?OLD, "priv/quorate")}.
+old(Member) -> of_release(?OLD, Member).
+
+of_release(Release, Member) ->
+    Member#{program => upgrade_release:path(Release, "priv/quorate")}.
 
 restart(#{worker := Client, members := All} = T, Members) ->
     lists:foreach(fun(Member) ->

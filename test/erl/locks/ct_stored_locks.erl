@@ -7,6 +7,7 @@
 
 -export([at/2, embedded/1, await_version/1, ask/4, locks/3, states/3]).
 -export([hold/4, acquire/2, acquire/3, write/4, put/3, read/2, release/3, released/3, copies/2]).
+-export([ephemeral/2, await_no_record/2]).
 -export([fill/2, check/2, held_for_nobody/3, assert_fenced/3, assert_verified/2, now_ms/0]).
 
 -export_type([at/0]).
@@ -50,6 +51,13 @@ released(At, Id, State) ->
     Epoch = hold(At, Id, State, ?LONG_MS),
     ok = release(At, Id, Epoch),
     Epoch.
+
+%% Acquires an id that has no record. Returns the epoch.
+ephemeral(At, Id) ->
+    #{epoch := Epoch, ephemeral := true} = acquire(At, Id, #{ttl => ?LONG_MS, ephemeral => true}),
+    Epoch.
+
+await_no_record(At, Id) -> ?awaitMatch({error, not_found}, locks(At, lock_info, [Id])).
 
 acquire(At, Id) -> acquire(At, Id, #{ttl => ?LONG_MS}).
 
@@ -118,14 +126,17 @@ fill(At, Prefix) ->
     #{epoch := Empty} = acquire(At, id(Prefix, empty)),
     ok = release(At, id(Prefix, empty), Empty),
     {ok, #{version := {Unowned, 1}}} = put(At, id(Prefix, unowned), state(unowned)),
-    #{prefix => Prefix, empty => Empty, unowned => Unowned,
+    Ended = ephemeral(At, id(Prefix, ended)),
+    ok = release(At, id(Prefix, ended), Ended),
+    #{prefix => Prefix, empty => Empty, unowned => Unowned, ended => Ended,
+      ephemeral => ephemeral(At, id(Prefix, ephemeral)),
       released => released(At, id(Prefix, released), state(released)),
       large => released(At, id(Prefix, large), state(large)),
       undefined => released(At, id(Prefix, undefined), undefined),
       held => hold(At, id(Prefix, held), state(held), ?LONG_MS)}.
 
 %% Checks that each lock is in another cluster with its state and its kind, and that only the held
-%% lock makes the next holder wait.
+%% locks make the next holder wait.
 check(At, #{prefix := Prefix, held := Held} = Epochs) ->
     ?assertEqual({error, not_found}, read(At, id(Prefix, empty))),
     [?assertEqual({Kind, {ok, state(Kind)}}, {Kind, read(At, id(Prefix, Kind))})
@@ -141,6 +152,21 @@ check(At, #{prefix := Prefix, held := Held} = Epochs) ->
          ok = release(At, id(Prefix, Kind), Epoch),
          ?assertEqual([], copies(At, id(Prefix, Kind)))
      end || Kind <- [empty, held, released, large, unowned, undefined]],
+    check_ephemeral(At, Epochs).
+
+check_ephemeral(At, #{prefix := Prefix, ephemeral := Held, ended := Ended}) ->
+    Id = id(Prefix, ephemeral),
+    {error, {locked, #{epoch := Nobody, holder := nobody}}} =
+        settled(fun() -> locks(At, acquire_lock, [Id, #{ephemeral => true}]) end),
+    ?assert(Nobody > Held),
+    ?assertEqual({error, expired}, settled(fun() -> locks(At, renew_lock, [Id, Held]) end)),
+    ok = release(At, Id, Nobody),
+    [begin
+         await_no_record(At, Free),
+         Epoch = ephemeral(At, Free),
+         ?assert(Epoch > Last),
+         ok = release(At, Free, Epoch)
+     end || {Free, Last} <- [{Id, Nobody}, {id(Prefix, ended), Ended}]],
     ok.
 
 id(Prefix, Kind) -> iolist_to_binary([Prefix, "/", atom_to_list(Kind)]).

@@ -18,7 +18,8 @@ suite() -> [{timetrap, {seconds, 120}}].
 all() ->
     [a_cluster_is_restored, a_final_backup_is_restored, a_final_backup_is_resumed,
      one_id_is_restored, a_held_id_is_not_restored, a_copy_that_cannot_be_taken,
-     a_restore_outlasts_its_leader, nothing_is_granted_during_a_restore].
+     ephemeral_ids_are_restored, a_restore_outlasts_its_leader,
+     nothing_is_granted_during_a_restore].
 
 init_per_testcase(Case, Config) ->
     Context = quorate_ct:start(Case),
@@ -112,6 +113,31 @@ a_held_id_is_not_restored(Config) ->
                  ask(At, conflict_resolver, restore_copy, [<<"id">>, Copy])),
     ?assertEqual(ok, locks(At, renew_lock, [<<"id">>, Held])),
     ?assertEqual({ok, newer}, read(At, <<"id">>)).
+
+%% The id is ephemeral either in the backup or in the cluster. No state is lost either way.
+ephemeral_ids_are_restored(Config) ->
+    {Member, At} = start(Config, "a", []),
+    _ = released(At, <<"saved">>, saved),
+    ThenEphemeral = ct_stored_locks:ephemeral(At, <<"newer">>),
+    _ = backup(Config, Member, ["create"]),
+    ok = ask(At, quorate, stop_sandbox, [<<"saved">>]),
+    NowEphemeral = ct_stored_locks:ephemeral(At, <<"saved">>),
+    ok = release(At, <<"newer">>, ThenEphemeral),
+    _ = released(At, <<"newer">>, newer),
+
+    {Code, _, Errors} = run(Config, Member, ["restore", "--sandbox", "saved"]),
+    ?assertMatch({true, {_, _}}, {Code > 0, binary:match(Errors, <<"lock">>)}, Errors),
+    ?assertEqual(ok, locks(At, renew_lock, [<<"saved">>, NowEphemeral])),
+    ok = release(At, <<"saved">>, NowEphemeral),
+    _ = backup(Config, Member, ["restore", "--sandbox", "saved"]),
+    {78, _, Refusal} = run(Config, Member, ["restore", "--sandbox", "newer"]),
+    ?assertMatch({_, _}, binary:match(Refusal, <<"had saved no state">>), Refusal),
+    [begin
+         #{epoch := Epoch} = Lock = ct_stored_locks:acquire(At, Id, #{ephemeral => true}),
+         ?assertMatch(#{state := State, ephemeral := false}, Lock),
+         ok = release(At, Id, Epoch),
+         ?assertEqual({ok, State}, read(At, Id))
+     end || {Id, State} <- [{<<"saved">>, saved}, {<<"newer">>, newer}]].
 
 %% Only the library can read the state of a sandbox with a history.
 a_copy_that_cannot_be_taken(Config) ->

@@ -24,6 +24,7 @@ only_unlocked_ids_are_evicted(Config) ->
     {#{context := Context} = T, [A | _] = Members, _} = cluster(Config, 3, []),
     At = at(T, A),
     Held = hold(At, <<"held">>, held, ?LONG_MS),
+    Ephemeral = ct_stored_locks:ephemeral(At, <<"ephemeral">>),
     Last = released(At, <<"released">>, released),
     {ok, _} = put(At, <<"unowned">>, first),
     _ = released(At, <<"deleted">>, deleted),
@@ -45,8 +46,12 @@ only_unlocked_ids_are_evicted(Config) ->
     [start(T, M) || M <- Members],
     settled(T, Members),
     ?assertEqual(ok, locks(At, renew_lock, [<<"held">>, Held])),
+    ?assertEqual(ok, locks(At, renew_lock, [<<"ephemeral">>, Ephemeral])),
+    ok = release(At, <<"ephemeral">>, Ephemeral),
+    ct_stored_locks:await_no_record(At, <<"ephemeral">>),
     ?assertMatch(#{state := released, epoch := Next} when Next > Last, acquire(At, <<"released">>)),
-    ?assertMatch(#{state := second}, acquire(At, <<"unowned">>)),
+    ?assertMatch(#{state := second, ephemeral := false},
+                 acquire(At, <<"unowned">>, #{ephemeral => true})),
     ?assertEqual(error, maps:find(state, acquire(At, <<"deleted">>))),
     ct_stored_locks:assert_verified(Context, Members).
 
@@ -90,6 +95,7 @@ a_recovery_outwaits_all_holders(Config) ->
     _ = released(At, <<"missed">>, kept),
     {ok, _} = put(At, <<"unowned">>, kept),
     Held = hold(At, <<"held">>, kept, ?LONG_MS),
+    Ephemeral = ct_stored_locks:ephemeral(At, <<"ephemeral">>),
     Lost = only_elsewhere(At, C, 1),
     [?awaitMatch({ok, _, _}, ask(At, state_replicator, get_state, [Id]))
      || Id <- [<<"no entry">>, <<"missed">>, <<"unowned">>, <<"held">>]],
@@ -97,6 +103,7 @@ a_recovery_outwaits_all_holders(Config) ->
     ct_evicting:witnessed(T, A, Members),
     kill(T, C),
     #{epoch := Missed} = acquire(at(T, A), <<"missed">>),
+    MissedEphemeral = ct_stored_locks:ephemeral(at(T, A), <<"missed ephemeral">>),
     [kill(T, M) || M <- [A, B]],
     ok = file:del_dir(Obstacle),
     Began = now_ms(),
@@ -105,6 +112,9 @@ a_recovery_outwaits_all_holders(Config) ->
     {error, {recovering, Why}} = locks(At, acquire_lock, [<<"missed">>]),
     ?assertMatch({_, _}, binary:match(Why, <<"quorate recover">>)),
     ?assertEqual({error, {recovering, Why}}, put(At, <<"unowned">>, early)),
+    ?assertEqual({error, expired}, locks(At, renew_lock, [<<"ephemeral">>, Ephemeral])),
+    ?assertEqual({error, {recovering, Why}},
+                 locks(At, acquire_lock, [<<"missed ephemeral">>, #{ephemeral => true}])),
     %% Sandboxes don't wait, and the wait outlasts a snapshot and a restart.
     take_snapshot(Next, C),
     stop(Next, C),
@@ -119,6 +129,8 @@ a_recovery_outwaits_all_holders(Config) ->
     end, 2 * ?LONG_MS),
     ?assert(now_ms() - Began >= ?LONG_MS),
     ?assert(Epoch > Missed),
+    ct_stored_locks:await_no_record(At, <<"ephemeral">>),
+    ?assert(ct_stored_locks:ephemeral(At, <<"missed ephemeral">>) > MissedEphemeral),
     ?assertMatch({ok, #{state := kept}}, locks(At, acquire_lock, [<<"held">>])),
     ?assertMatch({ok, _}, put(At, <<"unowned">>, new)),
     [?assertEqual({Id, {error, state_lost}, {error, state_lost}},
@@ -129,7 +141,8 @@ a_recovery_outwaits_all_holders(Config) ->
     %% Nothing says whose state this was, so only an acquisition may take it.
     ?assertMatch({0, _, _}, cli(Next, C, ["recover", "evicted", "--adopt"])),
     ?assertEqual({error, {badarg, needs_epoch}}, put(At, <<"no entry">>, other)),
-    ?assertMatch({ok, #{state := found}}, locks(At, acquire_lock, [<<"no entry">>])).
+    ?assertMatch({ok, #{state := found, ephemeral := false}},
+                 locks(At, acquire_lock, [<<"no entry">>, #{ephemeral => true}])).
 
 %% Internals
 

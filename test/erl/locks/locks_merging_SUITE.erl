@@ -16,7 +16,7 @@ suite() -> [{timetrap, {seconds, 120}}].
 
 all() ->
     [each_kind_is_carried, evicted_locks_are_carried, both_clusters_have_the_id,
-     changes_during_the_copy, a_source_that_resumes].
+     an_ephemeral_lock_takes_no_state_along, changes_during_the_copy, a_source_that_resumes].
 
 init_per_suite(Config) -> [{context, quorate_ct:start(locks_merging)} | Config].
 
@@ -90,6 +90,27 @@ both_clusters_have_the_id(Config) ->
     ?assertMatch(#{state := source}, acquire(Target, <<"j">>)),
     ?awaitMatch([], copies(Target, <<"j">>)).
 
+%% An id that is ephemeral in one cluster must not be deleted with the other cluster's state.
+an_ephemeral_lock_takes_no_state_along(Config) ->
+    {Nodes, Target, Source} = pair(Config, "ephemeral", []),
+    Stateful = [{<<"a">>, Target, Source, fun ct_stored_locks:released/3},
+                {<<"b">>, Source, Target, fun ct_stored_locks:released/3},
+                {<<"c">>, Target, Source, fun(At, Id, State) -> hold(At, Id, State, ?LONG_MS) end},
+                {<<"d">>, Source, Target, fun(At, Id, State) -> hold(At, Id, State, ?LONG_MS) end}],
+    Held = [{Id, max(Leave(WithState, Id, kept), ct_stored_locks:ephemeral(Without, Id))}
+            || {Id, WithState, Without, Leave} <- Stateful],
+    Both = lists:max([ct_stored_locks:ephemeral(At, <<"both">>) || At <- [Target, Source]]),
+    merge(Nodes),
+    [begin
+         ok = release(Target, Id, held_for_nobody(Target, Id, Epoch)),
+         ?assertMatch({_, #{state := kept}}, {Id, acquire(Target, Id)})
+     end || {Id, Epoch} <- Held],
+    {error, {locked, #{epoch := Nobody, holder := nobody}}} =
+        locks(Target, acquire_lock, [<<"both">>]),
+    ?assert(Nobody > Both),
+    ok = release(Target, <<"both">>, Nobody),
+    ct_stored_locks:await_no_record(Target, <<"both">>).
+
 %% The locks were copied once before the source is suspended.
 changes_during_the_copy(Config) ->
     {[_, SourceNode] = Nodes, Target, {_, Member} = Source} = pair(Config, "late", []),
@@ -121,6 +142,7 @@ changes_during_the_copy(Config) ->
 a_source_that_resumes(Config) ->
     {[_, SourceNode] = Nodes, _, Source} = pair(Config, "stays", []),
     Epoch = hold(Source, <<"held">>, kept, ?LONG_MS),
+    _ = ct_stored_locks:ephemeral(Source, <<"ephemeral">>),
     intercept(SourceNode, fun(depart) -> refuse;
                              (receive_guest) -> persistent_term:get({?MODULE, depart}, ok);
                              (_) -> ok
@@ -132,7 +154,10 @@ a_source_that_resumes(Config) ->
     {error, {locked, #{epoch := Locked}}} = locks(Source, acquire_lock, [<<"held">>]),
     ok = release(Source, <<"held">>, Locked),
     #{epoch := Next, state := kept} = acquire(Source, <<"held">>),
-    ?assertMatch({ok, _}, write(Source, <<"held">>, Next, new)).
+    ?assertMatch({ok, _}, write(Source, <<"held">>, Next, new)),
+    {error, {locked, #{epoch := Ephemeral}}} = locks(Source, acquire_lock, [<<"ephemeral">>]),
+    ok = release(Source, <<"ephemeral">>, Ephemeral),
+    ct_stored_locks:await_no_record(Source, <<"ephemeral">>).
 
 %% Internals
 

@@ -16,6 +16,7 @@ suite() -> [{timetrap, {seconds, 120}}].
 
 all() ->
     [after_a_kill, after_deployments, the_row_knows_before_the_holder, a_renewal_writes_nothing,
+     an_ephemeral_lock_has_a_row_while_it_is_held,
      an_outage_grants_nothing, an_adopted_cluster_renews_nothing, a_lost_row_is_reported].
 
 init_per_suite(Config) -> ct_database:open(?MODULE, Config).
@@ -70,6 +71,19 @@ the_row_knows_before_the_holder(Config) ->
          ok = release(At, <<"id">>, Epoch),
          ct_takeover:await_sql(Config, Status, "1")
      end || _ <- lists:seq(1, 5)].
+
+%% Each acquisition follows a deletion at once. A tombstone has the birth 0.
+an_ephemeral_lock_has_a_row_while_it_is_held(Config) ->
+    {_, At} = start(Config, []),
+    Rows = "SELECT count(*) FROM quorate.states WHERE id = 'id' AND birth > 0",
+    Last = lists:foldl(fun(_, Before) ->
+        ok = release(At, <<"id">>, Before),
+        Epoch = ct_stored_locks:ephemeral(At, <<"id">>),
+        ?assertEqual(<<"1">>, sql(Config, Rows)),
+        Epoch
+    end, ct_stored_locks:ephemeral(At, <<"id">>), lists:seq(1, 10)),
+    ok = release(At, <<"id">>, Last),
+    ct_takeover:await_sql(Config, Rows, "0").
 
 a_renewal_writes_nothing(Config) ->
     {_, At} = start(Config, []),

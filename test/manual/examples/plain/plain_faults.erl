@@ -10,6 +10,7 @@
 -define(NODES, ['a@127.0.0.1', 'b@127.0.0.1']).
 -define(MEMBERS, ['q1@127.0.0.1', 'q2@127.0.0.1', 'q3@127.0.0.1']).
 -define(ID, <<"counter">>).
+-define(SERVICES, 8).
 -define(TTL_MS, 10000).
 -define(WAIT_MS, 60000).
 
@@ -77,16 +78,27 @@ freeze_holder(#run{active = Active} = Run) ->
 
 %% No member can tell this holder that its lock has expired.
 cut_off_holder(#run{active = Active, context = #{cookie := Cookie}} = Run) ->
-    say("the active node is cut off from all members", []),
+    say("the active node, with ~b more services, is cut off from all members", [?SERVICES]),
     Service = service(Active),
+    Supervisor = erpc:call(Active, plain_services, start, [?MEMBERS, ?SERVICES]),
+    await_workers(Active, ?SERVICES),
     set_cookie(Active, wrong),
     _ = [erpc:call(Active, erlang, disconnect_node, [Member]) || Member <- ?MEMBERS],
     await("the standby to start", fun() -> is_pid(service(standby(Run))) end),
     claim("its service has stopped before the standby's starts",
           not erpc:call(Active, erlang, is_process_alive, [Service])),
     Next = fail_over(Run),
+    await_workers(Active, 0),
     set_cookie(Active, list_to_atom(Cookie)),
+    await_workers(Active, ?SERVICES),
+    say("   ok: the workers of the other services have ended, and run again", []),
+    ok = gen_server:stop(Supervisor),
     Next.
+
+await_workers(Node, Count) ->
+    await({workers, Count}, fun() ->
+        length(erpc:call(Node, plain_services, workers, [])) =:= Count
+    end).
 
 %% A new holder calls q1 first. A frozen member leaves its calls unanswered.
 lose_member(Run) ->
