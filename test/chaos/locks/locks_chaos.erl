@@ -6,7 +6,8 @@
 -export([build_network/0, main/0]).
 
 -define(WAIT_MS, 120000).
--define(ACHIEVEMENTS, [grants, renewals, waits, writes, writes_without_epoch, reads]).
+-define(ACHIEVEMENTS,
+        [grants, ephemeral_grants, lines, renewals, waits, writes, writes_without_epoch, reads]).
 
 -spec build_network() -> no_return().
 build_network() ->
@@ -36,10 +37,10 @@ run(Work, Seed, Seconds) ->
          || Host <- locks_faults:ended(Hosts)],
     ok = locks_faults:stop_nodes(Hosts),
     ok = read_all(Work),
-    judge(calls(Work)).
+    judge(calls(Work), locks_faults:wakes(Hosts)).
 
 calls(Work) ->
-    lists:flatmap(fun locks_node:read_history/1, filelib:wildcard(Work ++ "/plain/history*")).
+    lists:flatmap(fun locks_history:read/1, filelib:wildcard(Work ++ "/plain/history*")).
 
 releases() ->
     [erlang:system_info(otp_release) | ["29" || os:getenv("CHAOS_OTP29") =/= ""]].
@@ -51,15 +52,16 @@ await_progress(Work, RepairedUs) ->
         Calls = calls(Work),
         Done = maps:keys(locks_check:counts(Calls)),
         Used = [Id || #{id := Id, result := {ok, _}, sent := Sent} <- Calls, Sent > RepairedUs],
-        Missing = ([{Otp, Kind} || Otp <- releases(), Kind <- ?ACHIEVEMENTS] -- Done)
-                  ++ (locks_node:ids() -- Used),
+        Wanted = [{library, functions}, {library, writes}
+                  | [{Otp, Kind} || Otp <- releases(), Kind <- ?ACHIEVEMENTS]],
+        Missing = (Wanted -- Done) ++ ((locks_node:ids() ++ locks_library:ids()) -- Used),
         Missing =:= [] orelse {missing, Missing}
     end, ?WAIT_MS),
     ok.
 
 %% A lost write shows only if somebody reads afterwards.
 read_all(Work) ->
-    History = locks_node:open_history(Work ++ "/plain/history"),
+    History = locks_history:open(Work ++ "/plain/history"),
     lists:foreach(fun({Id, Member}) ->
         test_cluster:await({read, Id, Member}, fun() ->
             case locks_node:call(History, Member, {Id, read}) of
@@ -67,18 +69,19 @@ read_all(Work) ->
                 Other -> Other
             end
         end, ?WAIT_MS)
-    end, [{Id, Member} || Id <- locks_node:ids(), Member <- locks_faults:members()]).
+    end, [{Id, Member} || Id <- [counted | locks_node:ids_with_states()],
+                          Member <- locks_faults:members()]).
 
-judge(Calls) ->
+judge(Calls, Wakes) ->
     {Term, _} = test_cluster:await("a leader", fun() ->
         Leader = locks_faults:leader(),
         Leader =/= none andalso {true, Leader}
     end, ?WAIT_MS),
     io:format("faults: ~0p; the last term is ~b~n", [chaos_log:counts(), Term]),
     Counts = maps:to_list(locks_check:counts(Calls)),
-    _ = [io:format("OTP ~s: ~0p~n", [Otp, [{Kind, N} || {{O, Kind}, N} <- Counts, O =:= Otp]])
-         || Otp <- releases()],
-    case locks_check:violations(Calls) of
+    _ = [io:format("~s: ~0p~n", [Name, [{Kind, N} || {{O, Kind}, N} <- Counts, O =:= Otp]])
+         || {Name, Otp} <- [{"library", library} | [{"OTP " ++ R, R} || R <- releases()]]],
+    case locks_check:violations(Calls, Wakes) of
         [] ->
             conclude(length(Calls), locks_check:missed_forgeries(Calls));
         Violations ->

@@ -2,26 +2,34 @@
 %% The hosts, their processes and their faults. Faults overlap, but a host has one at a time.
 -module(locks_faults).
 
--export([net/0, members/0, start/1, inject/2, leader/0, ended/1, stop_nodes/1]).
+-export([net/0, members/0, start/1, inject/2, leader/0, ended/1, wakes/1, stop_nodes/1]).
 
--export_type([hosts/0]).
+-export_type([hosts/0, wake/0]).
 
 -define(MEMBERS, [1, 2, 3]).
 -define(NODES, [4, 5, 6, 7]).
+-define(LIBRARY_NODES, [8, 9]).
+-define(ALL, ?MEMBERS ++ ?NODES ++ ?LIBRARY_NODES).
 -define(PORT, "9000").
+-define(ERL_FLAGS,
+        "-noinput +S 1 +sbwt none +sbwtdcpu none +sbwtdio none -setcookie locks -start_epmd false").
 -define(WAIT_MS, 120000).
 -define(FAULTS, [{Action, Target} || Action <- [kill, freeze, cut],
-                                     Target <- [leader, follower, node, node]]
+                                     Target <- [leader, follower, node, node, library_node]]
                 ++ [{isolate, leader}, {deafen, leader}, {transfer, leader}]).
 
 -record(hosts, {context :: map(),
                 pids = #{} :: #{test_net:host() => pos_integer()},
+                wakes = [] :: [wake()],
                 faults = #{} :: #{test_net:host() => {Action :: atom(), UntilMs :: integer()}}}).
 
 -opaque hosts() :: #hosts{}.
 
+%% The end of a freeze.
+-type wake() :: {test_net:host(), Us :: integer()}.
+
 -spec net() -> test_net:net().
-net() -> #{name => "locks", hosts => ?MEMBERS ++ ?NODES}.
+net() -> #{name => "locks", hosts => ?ALL}.
 
 -spec members() -> [node()].
 members() -> [member(Host) || Host <- ?MEMBERS].
@@ -33,10 +41,10 @@ member(Host) -> list_to_atom(lists:concat([member, Host, "@", test_net:address(H
 %% `taken_at' is an argument of locks_node:main/1.
 -spec start(#{work := file:filename(), seed := integer(), taken_at := integer()}) -> hosts().
 start(Context) ->
-    _ = [run(Context, Host, "epmd", ["epmd"]) || Host <- ?MEMBERS],
+    _ = [run(Context, Host, "epmd", ["epmd"]) || Host <- ?MEMBERS ++ ?LIBRARY_NODES],
     Hosts = lists:foldl(fun launch/2, #hosts{context = Context}, ?MEMBERS),
     _ = test_cluster:await("a cluster that has locks", fun has_locks/0, ?WAIT_MS),
-    lists:foldl(fun launch/2, Hosts, ?NODES).
+    lists:foldl(fun launch/2, Hosts, ?NODES ++ ?LIBRARY_NODES).
 
 %% A new cluster raises its version a moment after its start.
 has_locks() ->
@@ -57,13 +65,19 @@ command(Host, #{work := Work}) when Host =< 3 ->
      "--listen", [test_net:address(Host), ":", ?PORT]
      | lists:append([["--member", lists:concat([member(H), "=", test_net:address(H), ":", ?PORT])]
                      || H <- ?MEMBERS])];
+command(Host, #{work := Work, seed := Seed}) when Host >= 8 ->
+    ["erl" | string:lexemes(?ERL_FLAGS, " ")]
+    ++ ["-name", lists:concat([library, Host, "@", test_net:address(Host)]),
+        "-pa", filename:join(Work, "plain"), os:getenv("CHAOS_EBIN"),
+        "-run", "locks_library", "main", lists:concat([Work, "/plain/history", Host]),
+        integer_to_list(Seed + rand:uniform(1 bsl 30)), integer_to_list(Host)
+        | [atom_to_list(Member) || Member <- members()]];
 command(Host, #{work := Work, seed := Seed, taken_at := TakenAt}) ->
     {Erl, Dir} = case {Host rem 2, os:getenv("CHAOS_OTP29")} of
                      {1, [_ | _] = Root} -> {["chroot", Root, "/usr/bin/erl"], "/tmp"};
                      _ -> {["erl"], filename:join(Work, "plain")}
                  end,
-    Erl ++ string:lexemes("-noinput +S 1 +sbwt none +sbwtdcpu none +sbwtdio none -setcookie locks "
-                          "-dist_listen false -start_epmd false", " ")
+    Erl ++ string:lexemes(?ERL_FLAGS " -dist_listen false", " ")
     ++ ["-name", lists:concat([plain, Host, "@", test_net:address(Host)]), "-pa", Dir,
         "-run", "locks_node", "main", lists:concat([Dir, "/history", Host]),
         integer_to_list(Seed + rand:uniform(1 bsl 30)), integer_to_list(TakenAt)
@@ -75,9 +89,12 @@ ended(#hosts{pids = Pids, faults = Faults}) ->
     [Host || {Host, Pid} <- maps:to_list(Pids),
              not is_map_key(Host, Faults), not test_cluster:is_running(Pid)].
 
+-spec wakes(hosts()) -> [wake()].
+wakes(#hosts{wakes = Wakes}) -> Wakes.
+
 -spec stop_nodes(hosts()) -> ok.
 stop_nodes(#hosts{pids = Pids}) ->
-    test_cluster:signal_all("KILL", maps:values(maps:with(?NODES, Pids))).
+    test_cluster:signal_all("KILL", maps:values(maps:without(?MEMBERS, Pids))).
 
 %% The leader of the newest term that a member names.
 -spec leader() -> {Term :: pos_integer(), test_net:host()} | none.
@@ -118,6 +135,7 @@ inject(Hosts, [{Action, Target} | Plan] = All, EndMs) ->
     end.
 
 candidates(node, _) -> ?NODES;
+candidates(library_node, _) -> ?LIBRARY_NODES;
 candidates(_, none) -> [];
 candidates(leader, {_, Leader}) -> [Leader];
 candidates(follower, {_, Leader}) -> ?MEMBERS -- [Leader].
@@ -139,14 +157,19 @@ repair(#hosts{faults = Faults} = Hosts, NowMs) ->
     Due = [{Host, Action} || {Host, {Action, UntilMs}} <- maps:to_list(Faults), UntilMs =< NowMs],
     lists:foldl(fun end_fault/2, Hosts, Due).
 
-end_fault({Host, Action}, #hosts{pids = Pids, faults = Faults} = Hosts) ->
+end_fault({Host, Action}, #hosts{faults = Faults} = Hosts) ->
     chaos_log:event("host ~b is repaired", [Host]),
     Repaired = set_rules(Hosts#hosts{faults = maps:remove(Host, Faults)}),
     case Action of
         kill -> launch(Host, Repaired);
-        freeze -> ok = test_cluster:signal(maps:get(Host, Pids), "CONT"), Repaired;
+        freeze -> wake(Host, Repaired);
         _ -> Repaired
     end.
+
+wake(Host, #hosts{pids = Pids, wakes = Wakes} = Hosts) ->
+    At = locks_history:now_us(),
+    ok = test_cluster:signal(maps:get(Host, Pids), "CONT"),
+    Hosts#hosts{wakes = [{Host, At} | Wakes]}.
 
 set_rules(#hosts{faults = Faults} = Hosts) ->
     Cuts = [Cut || {Host, {Action, _}} <- maps:to_list(Faults), Cut <- cuts(Action, Host)],
@@ -154,7 +177,7 @@ set_rules(#hosts{faults = Faults} = Hosts) ->
     Hosts.
 
 %% The plain nodes still reach a leader that is isolated or deaf.
-cuts(cut, Host) -> both_ways(Host, ?MEMBERS ++ ?NODES);
+cuts(cut, Host) -> both_ways(Host, ?ALL);
 cuts(isolate, Host) -> both_ways(Host, ?MEMBERS);
 cuts(deafen, Host) -> [{Other, Host} || Other <- ?MEMBERS];
 cuts(_, _) -> [].

@@ -1,32 +1,32 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% What a plain node does: it has only OTP and this module. Its holders are as careless as the
+%% What a plain node does: it has only OTP and this folder. Its holders are as careless as the
 %% promise allows. They renew late or fall silent, and write until they are refused.
-%%
-%% Each call goes into the node's history before it is sent, and again with its result. Times are
-%% microseconds of CLOCK_MONOTONIC, which all hosts share.
 -module(locks_node).
 
--export([main/1, ids/0, open_history/1, call/3, read_history/1]).
+-export([main/1, ids/0, ids_with_states/0, call/3]).
 
--export_type([call/0, request/0]).
+-import(locks_history, [new_value/0, now_us/0]).
 
--type request() :: {acquire, TtlMs :: pos_integer()}
+-type request() :: {acquire, Options :: map()}
                  | {renew | release | await, Epoch :: pos_integer()}
                  | {write, Epoch :: pos_integer(), Seq :: pos_integer(), Value :: term()}
                  | {write, Value :: term()}
                  | read.
--type call() :: #{id := atom(), request := request(), result := term(), otp := string(),
-                  sent := integer(), ended := integer() | infinity}.
 
 -record(client, {id :: atom(), members :: [node()], history :: file:fd()}).
 -record(lock, {epoch :: pos_integer(), ttl :: pos_integer(), seq = 1 :: pos_integer(),
-               renew_at :: integer()}).
+               is_ephemeral :: boolean(), renew_at :: integer()}).
 
 -define(PATIENCE_MS, 2500).
+-define(LINE_LENGTH, 4).
+
+%% `brief' and `line' are always ephemeral.
+-spec ids() -> [atom()].
+ids() -> [brief, line | ids_with_states()].
 
 %% `free' is only written without an epoch. So is `taken', until holders come for it.
--spec ids() -> [atom()].
-ids() -> [first, second, free, taken].
+-spec ids_with_states() -> [atom()].
+ids_with_states() -> [first, second, free, taken].
 
 %% The arguments: the history's file, a seed, the time of the first holder of `taken', members.
 -spec main([string()]) -> no_return().
@@ -34,12 +34,13 @@ main([File, Seed, TakenAt | Names]) ->
     non_existing = code:which(quorate),
     Members = [list_to_atom(Name) || Name <- Names],
     Jobs = [{first, fun compete/1}, {second, fun compete/1},
+            {brief, fun compete/1}, {line, fun line_up/1},
             {free, fun share/1}, {taken, fun share/1},
             {first, fun watch/1},
             {taken, fun(Client) -> sleep_until(list_to_integer(TakenAt)), compete(Client) end}],
     _ = [spawn_monitor(fun() ->
              _ = rand:seed(exsss, erlang:phash2({Seed, Number})),
-             Client = #client{id = Id, members = Members, history = open_history(File)},
+             Client = #client{id = Id, members = Members, history = locks_history:open(File)},
              forever(fun() -> Job(Client) end)
          end) || {Number, {Id, Job}} <- lists:enumerate(Jobs)],
     receive
@@ -54,18 +55,25 @@ forever(Step) ->
 
 %% Holders and standbys
 
-compete(Client) ->
+compete(#client{id = Id} = Client) ->
     Ttl = 900 + 100 * rand:uniform(11),
     Sent = now_us(),
-    case ask(Client, {acquire, Ttl}) of
-        {ok, #{epoch := Epoch}} ->
-            hold(Client, #lock{epoch = Epoch, ttl = Ttl, renew_at = renewal_time(Sent, Ttl)}),
+    case ask(Client, {acquire, (options(Id))#{ttl => Ttl}}) of
+        {ok, #{epoch := Epoch} = Grant} ->
+            RenewAt = renewal_time(Sent + 1000 * maps:get(waited, Grant, 0), Ttl),
+            hold(Client, #lock{epoch = Epoch, ttl = Ttl, renew_at = RenewAt,
+                               is_ephemeral = maps:get(ephemeral, Grant, false)}),
             pause(300);
         {error, {locked, #{epoch := Epoch}}} ->
             ask(Client, {await, Epoch});
         _ ->
             pause(100)
     end.
+
+%% An ephemeral acquisition of `second' must not delete its state.
+options(second) -> pick([#{}, #{wait => 200}, #{wait => 2000}, #{wait => 2000, ephemeral => true}]);
+options(brief) -> #{wait => pick([0, 200, 2000, 2000]), ephemeral => true};
+options(_) -> #{}.
 
 renewal_time(Sent, Ttl) ->
     Sent + Ttl * pick([200, 300, 500, 900, 1000, 1030, 1100]).
@@ -79,6 +87,8 @@ hold(Client, #lock{renew_at = RenewAt} = Lock) ->
 
 use(Client, #lock{epoch = Epoch}, 1) ->
     ask(Client, {release, Epoch});
+use(Client, #lock{is_ephemeral = true} = Lock, _) ->
+    hold(Client, Lock);
 use(Client, #lock{epoch = Epoch, seq = Seq} = Lock, _) ->
     case ask(Client, {write, Epoch, Seq, new_value()}) of
         {error, {stale_epoch, _}} -> ok;
@@ -92,6 +102,49 @@ renew(Client, #lock{epoch = Epoch, ttl = Ttl} = Lock) ->
         {ok, fall_silent} -> ok;
         {{error, expired}, _} -> ok;
         _ -> hold(Client, Lock)
+    end.
+
+%% Waiters in a known order
+
+%% One process sends them to the leader, so they arrive in this order. The call `{stayed, Line}'
+%% tells whether that member has led all the time.
+line_up(#client{members = Members} = Client) ->
+    pause(1000),
+    case leadership(pick(Members)) of
+        {Leader, _} = Leadership when Leader =/= undefined -> line_up(Client, Leadership);
+        _ -> ok
+    end.
+
+line_up(#client{id = Id, history = History} = Client, {Leader, _} = Leadership) ->
+    Line = new_value(),
+    Request = {acquire, #{ttl => 1000, wait => 2000, ephemeral => true}},
+    Send = fun(Place, Sent) ->
+        Key = locks_history:begin_call(History,
+                                       #{id => Id, request => Request, place => {Line, Place}}),
+        gen_server:send_request({quorate, Leader}, function_of(Id, Request), Key, Sent)
+    end,
+    Sent = lists:foldl(Send, gen_server:reqids_new(), lists:seq(1, ?LINE_LENGTH)),
+    ok = take_turns(Client, Leader, Sent),
+    locks_history:call(History, #{id => Id, request => {stayed, Line}},
+                       fun() -> leadership(Leader) =:= Leadership end).
+
+take_turns(#client{id = Id, history = History} = Client, Leader, Sent) ->
+    case gen_server:receive_response(Sent, ?PATIENCE_MS, true) of
+        {{reply, Result}, Key, Others} ->
+            _ = locks_history:end_call(History, Key, Result),
+            _ = [call(History, Leader, {Id, {release, Epoch}})
+                 || {ok, #{epoch := Epoch}} <- [Result]],
+            take_turns(Client, Leader, Others);
+        {{error, {noconnection, _}}, _, Others} ->
+            take_turns(Client, Leader, Others);
+        End when End =:= no_request; End =:= timeout ->
+            ok
+    end.
+
+leadership(Member) ->
+    case rpc:call(Member, quorate, status, [], 300) of
+        #{leader := Leader, term := Term} -> {Leader, Term};
+        {badrpc, _} -> unknown
     end.
 
 %% Without a lock
@@ -111,15 +164,14 @@ ask(#client{id = Id, members = Members, history = History}, Request) ->
 
 -spec call(file:fd(), node(), {atom(), request()}) -> term().
 call(History, Member, {Id, Request}) ->
-    Key = new_value(),
-    ok = record(History, Key, #{id => Id, request => Request, sent => now_us(), ended => infinity,
-                                result => no_answer, otp => erlang:system_info(otp_release)}),
-    Result = send(pick([rpc, gen_server]), Member, function_of(Id, Request),
-                  pick([20, ?PATIENCE_MS, ?PATIENCE_MS, 300, 300, 300])),
-    ok = record(History, Key, #{ended => now_us(), result => Result}),
-    Result.
+    locks_history:call(History, #{id => Id, request => Request}, fun() ->
+        send(pick([rpc, gen_server]), Member, function_of(Id, Request), patience(Request))
+    end).
 
-function_of(Id, {acquire, Ttl}) -> {quorum_manager, acquire_lock, [Id, #{ttl => Ttl}]};
+patience({acquire, #{wait := _}}) -> pick([20, 300, ?PATIENCE_MS, ?PATIENCE_MS, ?PATIENCE_MS]);
+patience(_) -> pick([20, ?PATIENCE_MS, ?PATIENCE_MS, 300, 300, 300]).
+
+function_of(Id, {acquire, Options}) -> {quorum_manager, acquire_lock, [Id, Options]};
 function_of(Id, {renew, Epoch}) -> {quorum_manager, renew_lock, [Id, Epoch]};
 function_of(Id, {release, Epoch}) -> {quorum_manager, release_lock, [Id, Epoch]};
 function_of(Id, {await, Epoch}) -> {quorum_manager, await_unlock, [Id, Epoch]};
@@ -141,38 +193,8 @@ send(gen_server, Member, Call, Timeout) ->
         exit:{{nodedown, _}, _} -> no_answer
     end.
 
-%% Histories
-
--spec open_history(file:filename()) -> file:fd().
-open_history(File) ->
-    {ok, History} = file:open(File, [append, raw]),
-    History.
-
-%% One system call for each line, so that a kill loses no call that was sent.
-record(History, Key, Fields) ->
-    file:write(History, iolist_to_binary(io_lib:format("~w.~n", [{Key, Fields}]))).
-
-%% A line that is being written is left out.
--spec read_history(file:filename()) -> [call()].
-read_history(File) ->
-    {ok, Text} = file:read_file(File),
-    Add = fun(Line, Calls) ->
-        {ok, Tokens, _} = erl_scan:string(binary_to_list(Line)),
-        {ok, {Key, Fields}} = erl_parse:parse_term(Tokens),
-        Calls#{Key => maps:merge(maps:get(Key, Calls, #{}), Fields)}
-    end,
-    maps:values(lists:foldl(Add, #{}, lists:droplast(binary:split(Text, <<"\n">>, [global])))).
-
-%% Unique among all nodes and their restarts.
-new_value() ->
-    {list_to_integer(os:getpid()), erlang:unique_integer([positive, monotonic])}.
-
 pick(Choices) -> lists:nth(rand:uniform(length(Choices)), Choices).
 
 pause(LongestMs) -> timer:sleep(rand:uniform(LongestMs)).
 
 sleep_until(Us) -> timer:sleep(max(0, Us - now_us()) div 1000).
-
-now_us() ->
-    Source = erlang:system_info(os_monotonic_time_source),
-    erlang:convert_time_unit(proplists:get_value(time, Source), native, microsecond).
