@@ -2,7 +2,7 @@
 %% What the group `locks' asks of each system, and what its callers do with that on plain nodes.
 -module(bench_lock).
 
--export([caller/3, holder/3, standby/3, renewer/3]).
+-export([caller/3, waiter/3, holder/3, standby/3, renewer/3]).
 
 -export_type([system/0, result/0]).
 
@@ -19,6 +19,10 @@
 -callback acquire(lock()) -> {lock(), State :: binary() | none}.
 %% The same for a lock that may be held.
 -callback take_over(lock()) -> {lock(), State :: binary() | none}.
+%% Takes a free lock that has no state.
+-callback take(lock()) -> lock().
+%% Queues for such a lock with one request, and releases it.
+-callback take_turn(lock()) -> ok.
 %% Fails unless the lock protects the write.
 -callback write(lock(), binary()) -> lock().
 -callback renew(lock()) -> ok | expired.
@@ -31,18 +35,27 @@
 
 %% Prepares, and then repeats its work until the time in the message `go'. Returns how often it
 %% did, and its rate.
--spec caller(system(), binary(), cycle | write) -> {pos_integer(), PerSecond :: float()}.
+-spec caller(system(), binary(), cycle | write | ephemeral) ->
+          {pos_integer(), PerSecond :: float()}.
 caller({Module, Address}, Id, Work) ->
     ok = Module:connect(Address),
-    {Lock, _} = Module:acquire(Module:new(Id, ?LONG_TTL_MS)),
-    Written = Module:write(Lock, next_state()),
+    First = prepare(Work, Module, Module:new(Id, ?LONG_TTL_MS)),
     Until = await_go(),
     Start = now_us(),
-    {Count, Last} = repeat(fun(Held) -> work(Work, Module, Held) end, Written, Until, 1),
+    {Count, Last} = repeat(fun(Held) -> work(Work, Module, Held) end, First, Until, 1),
     Rate = Count * 1.0e6 / (now_us() - Start),
     ok = Module:release(Last),
     {Count, Rate}.
 
+prepare(ephemeral, Module, Free) ->
+    Module:take(Free);
+prepare(_, Module, Free) ->
+    {Lock, _} = Module:acquire(Free),
+    Module:write(Lock, next_state()).
+
+work(ephemeral, Module, Lock) ->
+    ok = Module:release(Lock),
+    Module:take(Lock);
 work(write, Module, Lock) ->
     Module:write(Lock, next_state());
 work(cycle, Module, Lock) ->
@@ -56,6 +69,16 @@ repeat(Work, Lock, Until, Count) ->
         true -> repeat(Work, Next, Until, Count + 1);
         false -> {Count, Next}
     end.
+
+%% The same for one of many callers that take turns on the id `Shared'.
+-spec waiter(system(), binary(), Shared :: binary()) -> {pos_integer(), PerSecond :: float()}.
+waiter({Module, Address}, _OwnId, Shared) ->
+    ok = Module:connect(Address),
+    Free = Module:new(Shared, ?LONG_TTL_MS),
+    Until = await_go(),
+    Start = now_us(),
+    {Count, _} = repeat(fun(_) -> ok = Module:take_turn(Free) end, ok, Until, 1),
+    {Count, Count * 1.0e6 / (now_us() - Start)}.
 
 %% Holds the lock while a standby waits, and tells the driver when it has sent its last request.
 %% After `renew' it stays, to be killed.

@@ -8,7 +8,8 @@
 -import(bench_etcd, [field/2, fields/1]).
 
 -export([start/2, leader/1]).
--export([connect/1, new/2, acquire/1, take_over/1, write/2, renew/1, release/1]).
+-export([connect/1, new/2, acquire/1, take_over/1, take/1, take_turn/1, write/2,
+         renew/1, release/1]).
 
 -record(lock, {key :: binary(),
                state_key :: binary(),
@@ -77,6 +78,17 @@ try_lock(#lock{key = Key, state_key = StateKey, lease = Lease} = Lock) ->
             locked
     end.
 
+take(#lock{key = Key, lease = Lease} = Lock) ->
+    Put = field(2, [field(1, Key), field(2, atom_to_binary(node())), field(3, Lease)]),
+    #{1 := Header, 2 := 1} = transaction(Lock#lock{revision = 0}, [Put]),
+    Lock#lock{revision = map_get(3, fields(Header))}.
+
+%% etcd's own service for locks, from v3lock.proto.
+take_turn(#lock{key = Name, lease = Lease}) ->
+    #{2 := Key} = call_path(<<"/v3lockpb.Lock/Lock">>, [field(1, Name), field(2, Lease)]),
+    #{1 := _Header} = call_path(<<"/v3lockpb.Lock/Unlock">>, field(1, Key)),
+    ok.
+
 value(#{2 := Pair}) -> map_get(5, fields(Pair));
 value(#{}) -> none.
 
@@ -100,8 +112,10 @@ transaction(#lock{key = Key, revision = Revision}, Operations) ->
     Compare = [field(2, 1), field(3, Key), field(5, Revision)],
     call(<<"KV/Txn">>, [field(1, Compare) | [field(2, Operation) || Operation <- Operations]]).
 
-call(Method, Message) ->
-    {<<_, _/binary>> = Answer, Connection} = bench_http2:call(path(Method), Message, get(calls)),
+call(Method, Message) -> call_path(path(Method), Message).
+
+call_path(Path, Message) ->
+    {<<_, _/binary>> = Answer, Connection} = bench_http2:call(Path, Message, get(calls)),
     put(calls, Connection),
     fields(Answer).
 

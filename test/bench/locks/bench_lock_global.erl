@@ -3,7 +3,8 @@
 -module(bench_lock_global).
 -behaviour(bench_lock).
 
--export([connect/1, new/2, acquire/1, take_over/1, write/2, renew/1, release/1]).
+-export([connect/1, new/2, acquire/1, take_over/1, take/1, take_turn/1, write/2,
+         renew/1, release/1]).
 
 connect(Nodes) ->
     put(?MODULE, Nodes),
@@ -16,6 +17,10 @@ acquire(Lock) -> take_over(Lock).
 take_over(Lock) ->
     true = global:set_lock(Lock, get(?MODULE)),
     {Lock, none}.
+
+take(Lock) -> element(1, take_over(Lock)).
+
+take_turn(Lock) -> release(take(Lock)).
 
 write(Lock, _State) -> Lock.
 

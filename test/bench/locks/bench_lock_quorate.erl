@@ -4,7 +4,8 @@
 -behaviour(bench_lock).
 
 -export([start/2, leader/1]).
--export([connect/1, new/2, acquire/1, take_over/1, write/2, renew/1, release/1]).
+-export([connect/1, new/2, acquire/1, take_over/1, take/1, take_turn/1, write/2,
+         renew/1, release/1]).
 
 -record(lock, {id :: binary(),
                ttl :: pos_integer(),
@@ -46,6 +47,15 @@ take_over(#lock{id = Id} = Lock) ->
             ok = call(quorum_manager, await_unlock, [Id, Epoch]),
             take_over(Lock)
     end.
+
+take(Lock) -> take(Lock, #{}).
+
+take_turn(Lock) -> release(take(Lock, #{wait => ?CALL_MS})).
+
+take(#lock{id = Id, ttl = TtlMs} = Lock, Options) ->
+    {ok, #{epoch := Epoch, ephemeral := true}} =
+        call(quorum_manager, acquire_lock, [Id, Options#{ttl => TtlMs, ephemeral => true}]),
+    Lock#lock{epoch = Epoch}.
 
 try_lock(#lock{id = Id, ttl = TtlMs}) -> call(quorum_manager, acquire_lock, [Id, #{ttl => TtlMs}]).
 

@@ -1,17 +1,20 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% The group `locks' (docs/bench.md): Quorate beside etcd and global:set_lock, from three nodes
-%% without Quorate's code. PARTS selects among rates, releases, kills and renewals.
+%% without Quorate's code. PARTS selects among rates, ephemeral, turns, releases, kills, renewals
+%% and ids. With BASELINE, the program of another release runs beside them; it may lack the locks of
+%% ephemeral and turns.
 -module(bench_locks).
 
 -export([measure/1]).
 
 %% The callers use all members evenly. `os_pids' are those of the members.
--record(system, {name :: quorate | etcd | global,
+-record(system, {name :: quorate | baseline | etcd | global,
                  module :: module(),
                  addresses :: [term()],
                  os_pids = [] :: [pos_integer()]}).
 
 -define(CALLERS, 64).
+-define(WAITERS, 100).
 -define(RENEWERS, 100).
 -define(KILL_TTL_MS, 3000).
 -define(WAIT_MS, 120000).
@@ -19,10 +22,12 @@
 -spec measure(map()) -> ok.
 measure(Context) ->
     process_flag(trap_exit, true),
-    Parts = string:lexemes(os:getenv("PARTS", "rates,releases,kills,renewals"), ", "),
+    Parts = string:lexemes(os:getenv("PARTS", "rates,ephemeral,turns,releases,kills,renewals,ids"),
+                           ", "),
     Nodes = [element(1, start_node(Context, [$p, N])) || N <- "123"],
     _ = [true = erpc:call(A, net_kernel, connect_node, [B]) || A <- Nodes, B <- Nodes, A < B],
-    Systems = [start(Name, Context) || Name <- [quorate, etcd]] ++
+    Names = [quorate | [baseline || os:getenv("BASELINE") =/= false]] ++ [etcd],
+    Systems = [start(Name, Context) || Name <- Names] ++
         [#system{name = global, module = bench_lock_global, addresses = [Nodes]}],
     lists:foreach(fun(Part) -> part(Part, Context, Systems, Nodes) end, Parts).
 
@@ -32,6 +37,16 @@ part("rates", _Context, Systems, Nodes) ->
           rounds(Systems, fun(System) -> rate(cycle, System, Nodes) end)),
     table("writes of 1 KiB under a held lock; 64 holders", Columns,
           rounds(with_members(Systems), fun(System) -> rate(write, System, Nodes) end));
+part("ephemeral", _Context, Systems, Nodes) ->
+    table("acquire and release without a state; 64 callers",
+          [{rate, "a second"}, {cpu_us, "members' CPU, us each"}],
+          rounds(Systems, fun(System) -> rate(ephemeral, System, Nodes) end));
+part("turns", _Context, Systems, Nodes) ->
+    table("100 callers take turns on one id",
+          [{rate, "turns a second"}, {unfairness, "most turns / fewest"}],
+          rounds(with_members(Systems), fun(System) -> turns(System, Nodes) end));
+part("ids", Context, _Systems, _Nodes) ->
+    bench_lock_ids:measure(Context, list_to_integer(os:getenv("IDS")));
 part("releases", _Context, Systems, Nodes) ->
     table("from a release until the standby has lock and state", [{ms, "median, ms"}],
           rounds(Systems, fun(System) -> after_release(System, Nodes) end));
@@ -58,6 +73,12 @@ rate(Work, #system{os_pids = OsPids} = System, Nodes) ->
     go(Callers, now_us() + quorate_bench:ms() * 1000),
     {Counts, Rates} = lists:unzip(results(Callers)),
     #{rate => lists:sum(Rates), cpu_us => (cpu_ms(OsPids) - Before) * 1000 / lists:sum(Counts)}.
+
+turns(System, Nodes) ->
+    Waiters = start_callers(?WAITERS, waiter, unique_id(), System, Nodes),
+    go(Waiters, now_us() + quorate_bench:ms() * 1000),
+    {Counts, Rates} = lists:unzip(results(Waiters)),
+    #{rate => lists:sum(Rates), unfairness => lists:max(Counts) / lists:min(Counts)}.
 
 %% The holder and the standby use the two followers, which is the longest path.
 after_release(System, [HolderNode, StandbyNode | _]) ->
@@ -115,6 +136,8 @@ renewals(#system{addresses = Addresses, os_pids = OsPids} = System, Nodes, Locks
 %% --- Systems and callers ------------------------------------------------------------------
 
 start(quorate, Context) -> start(quorate, bench_lock_quorate, Context);
+start(baseline, Context) ->
+    start(baseline, bench_lock_quorate, Context#{program := os:getenv("BASELINE")});
 start(etcd, Context) -> start(etcd, bench_lock_etcd, Context).
 
 start(Name, Module, Context) ->
