@@ -488,6 +488,13 @@ bool raft_has_quorum(const struct raft *raft, uint64_t now_ms)
     return raft->leader != 0 && is_recent(raft, raft->leader_heard_ms, now_ms);
 }
 
+uint64_t raft_term_at(const struct raft *raft, uint64_t index)
+{
+    return index >= log_base(&raft->log) && index <= log_last(&raft->log)
+               ? log_term(&raft->log, index)
+               : 0;
+}
+
 int raft_entry_get(const struct raft *raft, uint64_t index,
                    struct raft_entry *ret_entry)
 {

@@ -292,6 +292,9 @@ uint64_t raft_match(const struct raft *raft, uint64_t id);
 /* Returns when another member last answered this leader; 0: it has not. */
 uint64_t raft_heard_ms(const struct raft *raft, uint64_t id);
 
+/* Returns the term of an entry, or of the last entry that was cut; else 0. */
+uint64_t raft_term_at(const struct raft *raft, uint64_t index);
+
 /* Returns the entry at `index` (first..last), borrowed until the next step;
  * ERR_NOT_FOUND. */
 int raft_entry_get(const struct raft *raft, uint64_t index,

@@ -159,7 +159,8 @@ bool consensus_accepts_changes(const struct node *node);
 uint64_t consensus_commit_index(const struct node *node);
 /* The last index that this member's log has on disk. */
 uint64_t consensus_stored_index(const struct node *node);
-/* Returns the term of the last applied entry; 0: not known any more. */
+/* Returns the term of the last applied entry, even if a snapshot has replaced
+ * it. */
 uint64_t consensus_applied_term(const struct node *node);
 
 /* Returns the last epoch before the term of the last applied entry. Valid on a

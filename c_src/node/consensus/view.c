@@ -59,12 +59,7 @@ const char *consensus_role(const struct node *node)
 
 uint64_t consensus_applied_term(const struct node *node)
 {
-    struct raft_entry last;
-
-    return raft_entry_get(node->consensus->raft, node->machine.applied_index,
-                          &last) == 0
-               ? last.term
-               : 0;
+    return raft_term_at(node->consensus->raft, node->machine.applied_index);
 }
 
 uint64_t consensus_epoch_before_term(const struct node *node)

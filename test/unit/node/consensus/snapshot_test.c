@@ -3,6 +3,7 @@
  * was cut from the log. */
 #include "node/consensus/internal.h"
 #include "node/workers/agents.h"
+#include "raft/internal.h"
 #include "unit/node/fixture.h"
 
 #include <stdio.h>
@@ -58,6 +59,24 @@ static void a_start_goes_on_behind_it(void **state)
     assert_int_equal(f->node->machine.registry.sandboxes.count, 2);
 }
 
+/* The entry is too long to stay behind the snapshot, and no other follows. */
+static void a_leader_goes_on_without_its_last_entry(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *caller = fixture_connect(f, 0, "c@127.0.0.1", 0);
+
+    await(f, f->node->machine.version == COMMAND_VERSION_MAX);
+    f->node->consensus->raft->config.trailing_size = 1;
+    assert_has(ask(f, caller, "quorum_manager", "acquire_lock",
+                   "[\"a\", #{ttl => 60000}]"),
+               "{ok,");
+    take(f, 0);
+    await(f, raft_first_index(f->node->consensus->raft) >
+                 f->node->machine.applied_index);
+    assert_has(ask(f, caller, "quorum_manager", "acquire_lock", "[\"b\"]"),
+               "{ok,");
+}
+
 static int start_three(void **state)
 {
     int rv = fixture_three(state);
@@ -110,6 +129,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(a_start_goes_on_behind_it,
+                                        fixture_alone, fixture_close),
+        cmocka_unit_test_setup_teardown(a_leader_goes_on_without_its_last_entry,
                                         fixture_alone, fixture_close),
         cmocka_unit_test_setup_teardown(who_lacks_what_was_cut_gets_all,
                                         start_three, fixture_close),
