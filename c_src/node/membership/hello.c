@@ -324,6 +324,11 @@ static void answer_stranger(struct node *node, struct link *link,
         welcome(node, link);
         return;
     }
+    /* If all members that this member knows have been replaced, only a stranger
+     * can tell it. That one dials again, and is a member by then. */
+    if (role_may(link->role, RIGHT_MANAGE) || link->may_manage) {
+        membership_learn(node, descriptor);
+    }
     /* A waiting member asks to be admitted once it knows the version. */
     versions_before_descriptor(node, link);
     if (lineage_has_merged(node, descriptor->cluster)) {

@@ -81,6 +81,25 @@ static void a_name_passes_on_over_its_own_link(void **state)
     assert_int_equal(links_find(f->node, name)->role, ROLE_MEMBER);
 }
 
+/* All members that it knows were replaced while it was away. */
+static void a_stranger_with_a_newer_directory_becomes_known(void **state)
+{
+    struct fixture *f = *state;
+    struct descriptor stranger = puppet_descriptor(f, "x@127.0.0.1");
+    struct directory_entry entry;
+
+    members_entry(f->node->self, &entry);
+    assert_ok(directory_put(&stranger.directory, &entry));
+    assert_ok(directory_entry_init(&entry, stranger.id, stranger.instance,
+                                   bytes_of_string(stranger.name),
+                                   bytes_of(NULL, 0)));
+    assert_ok(directory_put(&stranger.directory, &entry));
+    stranger.directory.index = 100;
+    (void)greet(f, "x@127.0.0.1", &stranger);
+    assert_string_equal(greet(f, "x@127.0.0.1", &stranger), "welcome");
+    assert_true(member_of(f, "x@127.0.0.1")->is_up);
+}
+
 static void tell_version(struct remote *remote, uint32_t known)
 {
     const struct version_message message = {
@@ -270,6 +289,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(who_is_not_in_order_is_told_why),
         TEST(a_name_passes_on_over_its_own_link),
+        TEST(a_stranger_with_a_newer_directory_becomes_known),
         TEST(a_directory_of_yesterday_is_let_in_no_more),
         TEST(who_may_know_the_version_has_time_to_say_so),
         TEST(a_greeting_is_of_who_sends_it),
