@@ -8,6 +8,7 @@
 #include "command/snapshot_load.h"
 #include "consensus/membership.h"
 #include "node/consensus/internal.h"
+#include "node/shared/locals.h"
 #include "registry/tables.h"
 #include "store/snapshot/snapshot_reader.h"
 
@@ -356,7 +357,7 @@ static bool take_apart_one(struct node *node, struct registry *registry,
     if (parts_sandbox_replaced(node, sandbox) == ERR_BUSY) {
         return false;
     }
-    mem_free(sandbox->user_data);
+    sandbox_local_free(sandbox);
     registry_take_sandbox(registry, sandbox);
     registry_free_sandbox(sandbox);
     return true;

@@ -32,10 +32,7 @@ static void free_note(struct node *node, struct sandbox *sandbox)
         }
         list_remove(&local->order_link);
         restart_limit_leave(node, local);
-        missing_code_forget(&local->refused);
-        missing_code_forget(&local->tried);
-        mem_free(local);
-        sandbox->user_data = NULL;
+        sandbox_local_free(sandbox);
     }
 }
 
@@ -383,10 +380,7 @@ void sandboxes_free_idle_note(struct sandbox *sandbox)
         uint64_t shed_ms = local->shed_ms;
         bool rests = shed_ms != 0 || local->has_bounced;
 
-        missing_code_forget(&local->refused);
-        missing_code_forget(&local->tried);
-        mem_free(local);
-        sandbox->user_data = NULL;
+        sandbox_local_free(sandbox);
         /* These keep a hot sandbox from being passed from worker to worker, and
          * any sandbox from being sent to broken code again and again. */
         local = rests && sandbox->status == SANDBOX_RUNNING

@@ -22,6 +22,18 @@ struct sandbox_local *sandbox_local(struct sandbox *sandbox)
     return local;
 }
 
+void sandbox_local_free(struct sandbox *sandbox)
+{
+    struct sandbox_local *local = (struct sandbox_local *)sandbox->user_data;
+
+    if (local != NULL) {
+        missing_code_forget(&local->refused);
+        missing_code_forget(&local->tried);
+        mem_free(local);
+        sandbox->user_data = NULL;
+    }
+}
+
 void sandbox_locals_free(struct node *node)
 {
     struct sandbox *sandbox;
@@ -29,15 +41,7 @@ void sandbox_locals_free(struct node *node)
 
     while ((sandbox = map_next(&node->machine.registry.sandboxes, &position)) !=
            NULL) {
-        struct sandbox_local *local =
-            (struct sandbox_local *)sandbox->user_data;
-
-        if (local != NULL) {
-            missing_code_forget(&local->refused);
-            missing_code_forget(&local->tried);
-            mem_free(local);
-            sandbox->user_data = NULL;
-        }
+        sandbox_local_free(sandbox);
     }
 }
 

@@ -66,6 +66,9 @@ struct sandbox_local {
 /* Returns the local record, and creates it if needed. NULL: no memory. */
 struct sandbox_local *sandbox_local(struct sandbox *sandbox);
 
+/* Frees it, if there is one. It must be in no list that is still used. */
+void sandbox_local_free(struct sandbox *sandbox);
+
 /* Frees the local records of all sandboxes, and ignores requests that wait for
  * them. */
 void sandbox_locals_free(struct node *node);
