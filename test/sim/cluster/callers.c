@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Nodes without the library. Each connects to a member when it calls it, and
- * has one call at a time. A call that it has given up may still arrive, and
- * take effect. */
+ * Erlang nodes. Each connects to a member when it has something to send. A node
+ * may have several callers, each with one call at a time. A call that was given
+ * up may still arrive, and take effect. */
 #include "base/ensure.h"
 #include "base/numbers.h"
 #include "dist/control.h"
@@ -17,14 +17,19 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { TERM_SIZE_MAX = 1024 * 1024, TEXT_SIZE = 256, DIAL_MS = 50 };
+enum {
+    TERM_SIZE_MAX = 2 * 1024 * 1024,
+    TEXT_SIZE = 512,
+    DIAL_MS = 50,
+    PATIENCE_MS = 3000
+};
 
-static struct caller callers[HOSTS - MEMBER_HOSTS];
+#define FOREACH_CALLER(each, host) \
+    for (struct caller *each = (host)->callers; each != NULL; each = each->next)
 
-struct caller *caller_of(size_t host)
-{
-    return &callers[host - MEMBER_HOSTS];
-}
+static uint32_t call_count;
+
+/* --- Nodes ---------------------------------------------------------------- */
 
 static void end_call(struct caller *caller, struct bytes answer)
 {
@@ -37,23 +42,35 @@ static void end_call(struct caller *caller, struct bytes answer)
     buf_put_u8(&caller->text, 0);
     ensure(buf_error(&caller->text) == 0);
     caller->is_waiting = false;
-    trace("%s gets %.200s", caller->host->name, caller->text.data);
+    trace("%s gets %.200s for call %u", caller->host->name, caller->text.data,
+          caller->number);
 }
 
 static void on_frame(void *arg, struct peer *peer, struct bytes frame)
 {
-    struct caller *caller = arg;
+    struct host *host = arg;
     struct control control;
-    struct bytes answer;
+    struct bytes kind;
+    struct bytes body;
     const char *cause;
     uint64_t number;
 
     ensure(control_decode(frame, peer_flags(peer), &control, &cause) == 0);
-    if (control.op == CONTROL_SEND &&
-        TERM_MATCH_TUPLE(control.payload, AS_U64(&number), AS_REST(&answer)) ==
-            0 &&
-        number == caller->number && caller->is_waiting) {
-        end_call(caller, answer);
+    if (control.op != CONTROL_SEND) {
+        return;
+    }
+    if (TERM_MATCH_TUPLE(control.payload, AS_U64(&number), AS_REST(&body)) ==
+        0) {
+        FOREACH_CALLER(caller, host)
+        {
+            if (number == caller->number && caller->is_waiting) {
+                end_call(caller, body);
+            }
+        }
+    } else if (host->behavior->message != NULL &&
+               TERM_MATCH_TUPLE(control.payload, IS_ATOM("quorate"), AS_ANY,
+                                AS_ATOM(&kind), AS_REST(&body)) == 0) {
+        host->behavior->message(host, kind, body);
     }
 }
 
@@ -65,71 +82,99 @@ static void on_up(void *arg, struct peer *peer)
 
 static void on_down(void *arg, struct peer *peer, const char *reason)
 {
+    struct host *host = arg;
+
     (void)reason;
-    on_up(arg, peer);
+    if (host->behavior->down != NULL) {
+        host->behavior->down(host, net_host_of(peer));
+    }
 }
 
-void callers_begin(void)
+void callers_start_node(struct host *host, const struct behavior *behavior)
 {
-    for (size_t i = MEMBER_HOSTS; i < HOSTS; i++) {
-        struct caller *caller = caller_of(i);
-        const struct peers_config config = {
-            .name = bytes_of_string(world.hosts[i].name),
-            .callbacks = {.up = on_up, .frame = on_frame, .down = on_down},
-            .arg = caller};
-        struct peers *peers;
+    const struct peers_config config = {
+        .name = bytes_of_string(host->name),
+        .callbacks = {.up = on_up, .frame = on_frame, .down = on_down},
+        .arg = host};
+    struct peers *peers;
 
-        caller->host = &world.hosts[i];
-        world.current = caller->host;
-        ensure(peers_new(NULL, &config, &peers) == 0);
-        inbox_init(&caller->inbox, config.name, peers_creation(peers));
-        buf_init(&caller->answer, TERM_SIZE_MAX);
-        buf_init(&caller->text, (size_t)TERM_SIZE_MAX * 4);
+    world.current = host;
+    host->behavior = behavior;
+    ensure(peers_new(NULL, &config, &peers) == 0);
+    inbox_init(&host->inbox, config.name, peers_creation(peers));
+}
+
+void callers_stop_node(struct host *host)
+{
+    peers_free(host->peers);
+    FOREACH_CALLER(caller, host)
+    {
+        caller->is_waiting = false;
     }
 }
 
 void callers_end(void)
 {
     for (size_t i = MEMBER_HOSTS; i < HOSTS; i++) {
-        struct caller *caller = caller_of(i);
-
-        peers_free(caller->host->peers);
-        buf_close(&caller->answer);
-        buf_close(&caller->text);
+        callers_stop_node(&world.hosts[i]);
+        FOREACH_CALLER(caller, &world.hosts[i])
+        {
+            buf_close(&caller->answer);
+            buf_close(&caller->text);
+        }
     }
 }
 
-static void step(struct caller *caller)
+static void step(struct host *host)
 {
-    struct host *host = caller->host;
-
     world.current = host;
-    (void)net_receive(host->peers);
-    if (caller->is_waiting && world.now_ms >= caller->give_up_ms) {
-        end_call(caller, bytes_of(NULL, 0));
+    if (host->behavior->is_ready != NULL && !host->behavior->is_ready(host)) {
+        return;
     }
-    host->due_ms = u64_min(net_due_ms(host->peers),
-                           caller->is_waiting ? caller->give_up_ms : NEVER);
-    if (host_index(host) != OPERATOR) {
-        holder_step(host_index(host));
+    (void)net_receive(host->peers);
+    host->due_ms = net_due_ms(host->peers);
+    FOREACH_CALLER(caller, host)
+    {
+        if (caller->is_waiting && world.now_ms >= caller->give_up_ms) {
+            end_call(caller, bytes_of(NULL, 0));
+        }
+        host_wake(host, caller->is_waiting ? caller->give_up_ms : NEVER);
+    }
+    if (host->behavior->step != NULL) {
+        host->behavior->step(host);
     }
 }
 
 void callers_step(void)
 {
     for (size_t i = MEMBER_HOSTS; i < HOSTS; i++) {
-        const struct host *host = &world.hosts[i];
+        struct host *host = &world.hosts[i];
 
-        if (world.now_ms >= host->due_ms &&
+        if (host->peers != NULL && world.now_ms >= host->due_ms &&
             world.now_ms >= host->frozen_until_ms) {
-            step(caller_of(i));
+            step(host);
         }
     }
 }
 
+/* --- Calls ---------------------------------------------------------------- */
+
+void caller_init(struct caller *caller, struct host *host)
+{
+    *caller = (struct caller){.host = host, .next = host->callers};
+    buf_init(&caller->answer, TERM_SIZE_MAX);
+    buf_init(&caller->text, (size_t)TERM_SIZE_MAX * 4);
+    host->callers = caller;
+}
+
+uint32_t caller_patience(void)
+{
+    return chance(70) ? PATIENCE_MS : draw_between(20, 400);
+}
+
 static struct bytes self_of(const struct caller *caller)
 {
-    return bytes_of(caller->inbox.self, caller->inbox.self_size);
+    return bytes_of(caller->host->inbox.self, caller->host->inbox.self_size);
 }
 
 void caller_send(struct caller *caller, uint32_t patience_ms,
@@ -146,16 +191,13 @@ void caller_send(struct caller *caller, uint32_t patience_ms,
 
     buf_clear(&caller->answer);
     buf_clear(&caller->text);
-    if (world.is_traced) {
-        terms_print(&caller->text, arguments);
-        trace("%s asks %s for %s %.*s", host->name, member->name, function,
-              (int)size_min(caller->text.size, TEXT_SIZE), caller->text.data);
-        buf_clear(&caller->text);
-    }
     caller->member = NULL;
-    caller->number++;
+    caller->function = function;
+    caller->number = ++call_count;
     caller->is_waiting = true;
     caller->give_up_ms = world.now_ms + (peer != NULL ? patience_ms : DIAL_MS);
+    trace_term(arguments, "%s sends call %u to %s: %s", host->name,
+               caller->number, member->name, function);
     host_wake(host, caller->give_up_ms);
     if (peer == NULL) {
         return;
@@ -171,10 +213,10 @@ void caller_send(struct caller *caller, uint32_t patience_ms,
                        bytes_of(function, (size_t)(colon - function)));
     etf_put_atom(&message, colon + 1);
     etf_put_raw(&message, arguments);
-    outbox_send_name(&caller->inbox, "quorate", buf_bytes(&message),
+    outbox_send_name(&host->inbox, "quorate", buf_bytes(&message),
                      peer_out(peer));
     buf_close(&message);
-    net_flush(caller->host->peers);
+    net_flush(host->peers);
 }
 
 void caller_ask(struct caller *caller, uint32_t patience_ms,
@@ -185,13 +227,15 @@ void caller_ask(struct caller *caller, uint32_t patience_ms,
     va_list args;
 
     va_start(args, format);
-    (void)vsnprintf(text, sizeof(text), format, args);
+    ensure(vsnprintf(text, sizeof(text), format, args) < TEXT_SIZE);
     va_end(args);
     buf_init(&arguments, TERM_SIZE_MAX);
     terms_put(&arguments, text, self_of(caller));
     caller_send(caller, patience_ms, function, buf_bytes(&arguments));
     buf_close(&arguments);
 }
+
+/* --- Answers -------------------------------------------------------------- */
 
 bool caller_got(const struct caller *caller, const char *beginning)
 {
@@ -205,6 +249,20 @@ bool caller_is_unclear(const struct caller *caller)
            caller_got(caller, "{error,timeout}") ||
            caller_got(caller, "{error,no_quorum}") ||
            caller_got(caller, "{error,busy}");
+}
+
+bool caller_lacks_disks(const struct caller *caller)
+{
+    (void)caller;
+    return false;
+}
+
+void caller_require(const struct caller *caller, bool is_expected)
+{
+    if (!is_expected && !caller_is_unclear(caller)) {
+        world_fail("unexpected answer", "%s gets %s for %s", caller->host->name,
+                   caller->text.data, caller->function);
+    }
 }
 
 uint64_t caller_number(const struct caller *caller, const char *text)

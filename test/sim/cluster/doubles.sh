@@ -3,7 +3,7 @@
 # The simulator is linked with -z muldefs, which says nothing if a function has been renamed in the
 # product, so that its double no longer replaces it. This requires that the product or LMDB calls
 # each function of system/ that the simulator doesn't declare as its own.
-# It also requires a double for each function of io/peers.h that a member calls.
+# It also requires a double for each function of io/peers.h that a member calls, and none elsewhere.
 #   doubles.sh FOLDER-OF-OBJECTS
 set -euo pipefail
 export LC_ALL=C
@@ -33,5 +33,14 @@ called() { find "$1/c_src/node" -name '*.o' -exec nm -u {} + | awk '{ print $2 }
 missing=$(comm -12 <(of_peers) <(called "$1") | comm -23 - <(doubles "$1"))
 if [ -n "$missing" ]; then
     echo "these functions of io/peers.h need a double in test/sim/cluster/system: ${missing//$'\n'/ }" >&2
+    exit 1
+fi
+
+# Any other function with a name of the product would replace it by accident.
+defined() { nm --defined-only -g "$@" | awk 'NF == 3 { print $3 }' | sort -u; }
+mapfile -t others < <(find "$1/test/sim/cluster" -name '*.o' ! -path '*/system/*' ! -name main.o)
+taken=$(comm -12 <(defined "${others[@]}") <(defined "$1"/libquorate_{shell,core}.a))
+if [ -n "$taken" ]; then
+    echo "these functions of test/sim/cluster have names of the product: ${taken//$'\n'/ }" >&2
     exit 1
 fi

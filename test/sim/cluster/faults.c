@@ -5,7 +5,7 @@
 #include "node/membership/membership.h"
 #include "sim/cluster/system/system.h"
 
-enum { AWAITED_MAX = 4, AWAIT_MS = 8000, CALLS_MAX = 12 };
+enum { AWAITED_MAX = 4, AWAIT_MS = 8000, CALLS_MAX = 12, LEASE_MS = 3000 };
 
 typedef void fault_fn(struct host *member, uint32_t ms);
 
@@ -93,6 +93,7 @@ static void orphan(struct host *member, uint32_t ms)
 static void freeze(struct host *member, uint32_t ms)
 {
     member->frozen_until_ms = world.now_ms + ms;
+    member->thawed_ms = member->frozen_until_ms;
 }
 
 /* The member has read its clock for a turn, but not yet its input. */
@@ -105,7 +106,7 @@ static void freeze_in_turn(struct host *member, uint32_t ms)
 static void freeze_caller(struct host *member, uint32_t ms)
 {
     (void)member;
-    freeze(&world.hosts[MEMBER_HOSTS + choose(HOLDERS_MAX)], ms);
+    freeze(&world.hosts[MEMBER_HOSTS + choose(world.shape.holders)], ms);
 }
 
 static void step_down(struct host *member, uint32_t ms)
@@ -126,12 +127,69 @@ static void slow_disks(struct host *member, uint32_t ms)
     }
 }
 
+/* --- Workers -------------------------------------------------------------- */
+
+/* A fault that finds no worker hits an idle host. */
+static struct host *any_worker(void)
+{
+    return &world.hosts[FIRST_WORKER + choose(world.shape.workers > 0
+                                                  ? world.shape.workers
+                                                  : 1)];
+}
+
+/* Half of the faults of workers outlast a lease. */
+static uint32_t any_length(uint32_t ms)
+{
+    return choose(2) == 0 ? ms : ms + LEASE_MS;
+}
+
+static void crash_worker(struct host *member, uint32_t ms)
+{
+    (void)member;
+    worker_crash(any_worker(), any_length(ms));
+}
+
+static void stop_worker(struct host *member, uint32_t ms)
+{
+    (void)member;
+    worker_sigterm(any_worker(), ms);
+}
+
+static void freeze_worker(struct host *member, uint32_t ms)
+{
+    (void)member;
+    freeze(any_worker(), any_length(ms));
+}
+
+/* It may still reach one member, which may be cut off with it. */
+static void isolate_worker(struct host *member, uint32_t ms)
+{
+    struct host *worker = any_worker();
+    const uint32_t length_ms = any_length(ms);
+    const bool has_company = choose(2) == 0;
+
+    FOREACH_MEMBER_HOST (host) {
+        if (host != member || !has_company) {
+            net_stall(host, worker, length_ms);
+            net_stall(worker, host, length_ms);
+        }
+        if (host != member && has_company) {
+            net_stall(host, member, length_ms);
+            net_stall(member, host, length_ms);
+        }
+    }
+}
+
 /* --- The network ---------------------------------------------------------- */
 
 static struct host *any_peer(void)
 {
-    return choose(10) < 6 ? members_any(&choices)
-                          : &world.hosts[MEMBER_HOSTS + choose(HOLDERS_MAX)];
+    if (choose(2) == 0) {
+        return members_any(&choices);
+    }
+    return world.shape.workers > 0 && choose(3) > 0
+               ? any_worker()
+               : &world.hosts[MEMBER_HOSTS + choose(world.shape.holders)];
 }
 
 static void deafen(struct host *member, uint32_t ms)
@@ -386,6 +444,10 @@ void faults_repair(struct host *victim)
         disk_repair(host->disk);
         host->pause_ms = 0;
         host->start_ms = host->node == NULL ? world.now_ms : host->start_ms;
+    }
+    FOREACH_WORKER_HOST(host)
+    {
+        worker_repair(host);
     }
     if (victim != NULL) {
         trace("%s stays down", victim->name);

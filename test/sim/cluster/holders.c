@@ -6,12 +6,12 @@
 #include "etf/term.h"
 #include "etf/writer.h"
 #include "sim/cluster/oracle/oracle.h"
+#include "sim/cluster/values.h"
 
 #include <inttypes.h>
 #include <string.h>
 
 enum {
-    PATIENCE_MS = 3000,
     FINISH_MS = 30000,
     FILLING_MS = 5000, /* after that, most ids are hardly used any more */
     ARGUMENTS_SIZE_MAX = 1024 * 1024,
@@ -39,61 +39,11 @@ struct holder {
 
 static struct holder holders[HOLDERS_MAX];
 
-enum id_use id_use(size_t id)
-{
-    return id % 6 < 3 ? (enum id_use)(id % 6) : ID_HELD;
-}
-
-const char *id_name(size_t id)
-{
-    static const char *const uses[] = {"held", "deleted", "unowned"};
-    static char names[IDS_MAX][NAME_SIZE];
-
-    if (names[id][0] == '\0') {
-        (void)snprintf(names[id], NAME_SIZE, "%s%zu", uses[id_use(id)], id);
-    }
-    return names[id];
-}
-
-/* A state is the number of its write, or that and a padding. */
-static void put_state(struct buf *buf, uint64_t number)
-{
-    const size_t size = chance(10) ? world.shape.padding : 0;
-
-    if (size == 0) {
-        etf_put_u64(buf, number);
-        return;
-    }
-    etf_put_tuple(buf, 2);
-    etf_put_u64(buf, number);
-    etf_put_binary_head(buf, size);
-    memset(buf_reserve(buf, size), 'a' + (int)(number % 26), size);
-    buf_commit(buf, size);
-}
-
-uint64_t holders_number_of(struct bytes state)
-{
-    const uint64_t number = term_u64(term_at(state, 0));
-    const struct bytes padding = term_binary(term_at(state, 1));
-
-    if (!term_has_type(state, ETF_TUPLE)) {
-        return term_u64(state);
-    }
-    if (padding.size != world.shape.padding ||
-        padding.data[0] != 'a' + number % 26 ||
-        memcmp(padding.data, padding.data + 1, padding.size - 1) != 0) {
-        world_fail("damaged state", "write %" PRIu64 " has changed", number);
-    }
-    return number;
-}
-
-/* Returns how long to wait: until the member's timeout, or so briefly that the
- * call is still on its way afterwards. */
 static uint32_t begin_call(struct holder *holder, answer_fn *on_answer)
 {
     holder->on_answer = on_answer;
     holder->sent_ms = world.now_ms;
-    return chance(70) ? PATIENCE_MS : draw_between(20, 400);
+    return caller_patience();
 }
 
 #define ask(holder, answered, ...) \
@@ -106,10 +56,7 @@ static bool got(const struct holder *holder, const char *beginning)
 
 static void require(const struct holder *holder, bool is_expected)
 {
-    if (!is_expected && !caller_is_unclear(holder->caller)) {
-        world_fail("unexpected answer", "%s gets the unexpected answer %s",
-                   holder->caller->host->name, holder->caller->text.data);
-    }
+    caller_require(holder->caller, is_expected);
 }
 
 /* --- With a lock ---------------------------------------------------------- */
@@ -184,7 +131,7 @@ static void write_state(struct holder *holder)
     etf_put_list(&arguments, 4);
     etf_put_string_binary(&arguments, id_name(holder->id));
     etf_put_u64(&arguments, holder->epoch);
-    put_state(&arguments, holder->access->number);
+    values_put(&arguments, holder->access->number);
     etf_put_map(&arguments, 1);
     etf_put_atom(&arguments, "seq");
     etf_put_u64(&arguments, holder->seq);
@@ -233,7 +180,7 @@ static void acquired(struct holder *holder)
         holder->granted = holder->access->begin;
         holder->seq = 0;
         holder->access->epoch = epoch;
-        holder->access->found = holders_number_of(
+        holder->access->found = values_number(
             term_get(term_at(buf_bytes(&holder->caller->answer), 1), "state"));
         take_promise(holder);
     } else {
@@ -319,12 +266,7 @@ static void was_read(struct holder *holder)
                    "epoch %" PRIu64 " of '%s' has expired without its seal",
                    holder->expired, id_name(holder->id));
     }
-    require(holder, got(holder, "{ok,") || got(holder, "{error,not_found}"));
-    holder->access->found =
-        got(holder, "{ok,") ? holders_number_of(term_at(answer, 1)) : 0;
-    history_end(holder->access, caller_is_unclear(holder->caller)
-                                    ? ACCESS_UNKNOWN
-                                    : ACCESS_DONE);
+    history_end_read(holder->access, holder->caller);
 }
 
 static void read_state(struct holder *holder)
@@ -374,15 +316,6 @@ static void act_as_stranger(struct holder *holder)
 
 /* --- Steps ---------------------------------------------------------------- */
 
-void holders_begin(void)
-{
-    ensure(world.shape.holders >= 1 && world.shape.holders <= HOLDERS_MAX);
-    for (size_t i = 0; i < world.shape.holders; i++) {
-        holders[i].caller = caller_of(MEMBER_HOSTS + i);
-        host_wake(holders[i].caller->host, world.now_ms);
-    }
-}
-
 static void step(struct holder *holder)
 {
     const bool is_filling = world.now_ms < world.formed_ms + FILLING_MS;
@@ -406,22 +339,29 @@ static void step(struct holder *holder)
     }
 }
 
-void holder_step(size_t host)
+static void step_host(struct host *host)
 {
-    struct holder *holder = &holders[host - MEMBER_HOSTS];
+    struct holder *holder = &holders[host_index(host) - MEMBER_HOSTS];
 
-    if (holder->caller != NULL && !holder->caller->is_waiting) {
+    if (!holder->caller->is_waiting) {
         step(holder);
     }
-    if (holder->caller != NULL && !holder->caller->is_waiting &&
-        !world.is_calm) {
-        host_wake(holder->caller->host, holder->next_ms);
+    if (!holder->caller->is_waiting && !world.is_calm) {
+        host_wake(host, holder->next_ms);
     }
 }
 
-void holders_calm_down(void)
+void holders_begin(void)
 {
-    world.is_calm = true;
+    static const struct behavior behavior = {.step = step_host};
+    static struct caller callers[HOLDERS_MAX];
+
+    ensure(world.shape.holders >= 1 && world.shape.holders <= HOLDERS_MAX);
+    for (size_t i = 0; i < world.shape.holders; i++) {
+        callers_start_node(&world.hosts[MEMBER_HOSTS + i], &behavior);
+        caller_init(&callers[i], &world.hosts[MEMBER_HOSTS + i]);
+        holders[i].caller = &callers[i];
+    }
 }
 
 static bool repeat_until_done(struct holder *holder, size_t id,

@@ -12,7 +12,7 @@
 #include <signal.h>
 #include <stdarg.h>
 
-enum { EXIT_STILL_NEEDED = 75 };
+enum { EXIT_STILL_NEEDED = 75, TRIAL_AFTER_MS = 5000 };
 
 /* --- Settings ------------------------------------------------------------- */
 
@@ -83,6 +83,8 @@ static void configure(struct host *host)
     if (shape->zones > 0) {
         set(host, "zone", "z%zu", host_index(host) % shape->zones);
     }
+    set(host, "quarantine", "%s", shape->quarantines ? "true" : "false");
+    set(host, "shed_load", "true");
     if (shape->evicts) {
         set(host, "sleeping_max", "0");
     }
@@ -108,6 +110,7 @@ static void start(struct host *host)
     /* Below the setting's minimum, since a run writes so little. */
     host->settings.snapshot_log_size = world.shape.snapshot_log_size;
     host->start_ms = world.now_ms;
+    host->settings.quarantine_trial_after_ms = TRIAL_AFTER_MS;
     host->dark_until_ms = 0;
     if (rv != 0 || (host->node = member_new(&host->settings)) == NULL ||
         member_open(host->node, turn, &error) != 0) {

@@ -14,13 +14,27 @@ enum { PATIENCE_MS = 6000, PAUSE_MS = 200, GATE_MS = 12000, TEXT_SIZE = 128 };
 
 typedef void task_fn(struct host *host);
 
+static struct caller own;
 static const struct fault *assigned;
 static struct host *assigned_host;
+
+void operator_begin(void)
+{
+    static const struct behavior behavior = {.step = NULL};
+
+    callers_start_node(&world.hosts[OPERATOR], &behavior);
+    caller_init(&own, &world.hosts[OPERATOR]);
+}
+
+struct caller *operator_caller(void)
+{
+    return &own;
+}
 
 struct caller *operator_ask(struct host *member, const char *function,
                             const char *arguments)
 {
-    struct caller *caller = caller_of(OPERATOR);
+    struct caller *caller = &own;
 
     caller->member = member;
     caller_ask(caller, PATIENCE_MS, function, "%s", arguments);
@@ -35,8 +49,7 @@ static void pause_for(const char *what)
 {
     if (world.now_ms > world.formed_ms + world.shape.duration_ms + HEALING_MS) {
         world_fail("stuck operator", "%s waits in vain for %s; last answer: %s",
-                   plan_kind_name(assigned->kind), what,
-                   caller_of(OPERATOR)->text.data);
+                   plan_kind_name(assigned->kind), what, own.text.data);
     }
     world_pass(PAUSE_MS);
 }
@@ -120,8 +133,7 @@ static void discard(struct host *host)
     tally(TALLY_OF_DISCARDS);
 }
 
-/* Returns NULL if all hosts are in use. */
-static struct host *start_new_member(void)
+struct host *operator_start_new_member(void)
 {
     FOREACH_MEMBER_HOST (host) {
         if (!host->is_in_service && host->member_id == 0) {
@@ -197,9 +209,9 @@ static bool remove_voter(const struct host *host, uint64_t id)
 static void add_member(struct host *host)
 {
     if (world.shape.is_automatic) {
-        (void)start_new_member();
+        (void)operator_start_new_member();
     } else if (await_membership()->voter_count < MEMBERSHIP_VOTERS_MAX &&
-               (host = start_new_member()) != NULL) {
+               (host = operator_start_new_member()) != NULL) {
         add_voter(host);
     }
 }
@@ -251,7 +263,13 @@ static void transfer(struct host *host)
 static void restore(struct host *host)
 {
     (void)host;
-    restore_into_new_cluster();
+    backups_restore_final();
+}
+
+static void backup(struct host *host)
+{
+    (void)host;
+    backups_take_ordinary();
 }
 
 void operator_assign(const struct fault *task, struct host *host)

@@ -14,6 +14,22 @@
     X(WRITES, "writes")                                            \
     X(UNOWNED_WRITES, "writes without an epoch")                   \
     X(DELETIONS, "deletions")                                      \
+    X(STARTS, "sandboxes started")                                 \
+    X(SAVES, "plain states saved")                                 \
+    X(CHAIN_WRITES, "chains written")                              \
+    X(HANDOVERS, "sandboxes handed over")                          \
+    X(SLEEPS, "sandboxes gone to sleep")                           \
+    X(TIMERS, "timers fired")                                      \
+    X(REMOVED_SANDBOXES, "sandboxes removed")                      \
+    X(FENCED, "sandboxes killed with their lease")                 \
+    X(READOPTIONS, "available sandboxes continued")                \
+    X(PROVISIONALS, "provisional starts")                          \
+    X(DUPLICATES, "duplicates stopped")                            \
+    X(COPIES, "starts with a copy")                                \
+    X(DROPPED, "writes dropped by rollbacks")                      \
+    X(WORKER_EXITS, "graceful exits of workers")                   \
+    X(KILLS, "hung workers killed")                                \
+    X(BACKUPS, "ordinary backups")                                 \
     X(RESTORES, "restores")                                        \
     X(CRASHES, "crashes")                                          \
     X(LOST_SECTORS, "sectors lost in power cuts")                  \
@@ -54,8 +70,15 @@ struct outcome {
     uint64_t tallies[TALLIES];
 };
 
+enum shown {
+    SHOW_NOTHING,
+    SHOW_STEPS,
+    SHOW_RECORD, /* workers/record.h */
+};
+
 /* Runs in the current directory, which must be empty, and only once in a
  * process. After a failure the process exits. */
-void run_plan(const struct plan *plan, bool is_traced, struct outcome *outcome);
+void run_plan(const struct plan *plan, enum shown shown,
+              struct outcome *outcome);
 
 #endif

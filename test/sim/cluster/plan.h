@@ -36,10 +36,19 @@
     X(ids, "3 12 24 24")                                                      \
     X(rf, "0 0 0 0 0 5 5 2 1")    /* 0: the default */                        \
     X(padding, "0 0 0 600 70000") /* bytes, of one state in ten */            \
-    X(holders, "2 3 4 8")                                                     \
+    X(workers, "0 0 2 3 3 4")                                                 \
+    X(sandboxes, "7 7 12")                                                    \
+    X(is_embedded, "0 1") /* each worker beside a member */                   \
+    X(is_tight, "0 0 1")  /* workers have few places */                       \
+    X(mishaps, "0 2 10")  /* percent of their starts and moves */             \
+    X(deploys, "0 0 1 2") /* 2: each release has a new schema */              \
+    X(quarantines, "0 0 1")                                                   \
+    X(holders, "1 2 3 4 8")                                                   \
     X(pause_ms, "200 400 800") /* the longest between a holder's calls */     \
     X(duration_ms, "20000 30000 50000") /* of the faults */                   \
     X(heals_majority, "0 0 1")          /* first, and must then make progress */
+
+enum { DEPLOYS_SCHEMAS = 2 };
 
 struct shape {
 #define FIELD(name, values) uint32_t name;
@@ -68,13 +77,18 @@ struct shape {
     X(break_link, 10)    \
     X(slow_disks, 6)     \
     X(step_down, 6)      \
-    X(freeze_caller, 6)
+    X(freeze_caller, 6)  \
+    X(crash_worker, 6)   \
+    X(stop_worker, 8)    \
+    X(freeze_worker, 6)  \
+    X(isolate_worker, 8)
 #define TASK_TABLE(X)    \
     X(add_member, 2)     \
     X(remove_member, 2)  \
     X(replace_member, 4) \
     X(lose_disk, 6)      \
     X(transfer, 2)       \
+    X(backup, 3)         \
     X(restore, 0) /* at most once, in every fourth seed */
 
 enum fault_kind {

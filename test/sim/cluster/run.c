@@ -16,7 +16,7 @@ static void form(void)
 {
     ensure(sys_create_file("cookie", bytes_of_string("secret\n")) == 0);
     members_begin();
-    callers_begin();
+    operator_begin();
     while (healing_find_missing_voter() != NULL) {
         if (world.now_ms > FORMING_MAX_MS) {
             world_fail("forming", "%s", healing_find_missing_voter());
@@ -55,8 +55,9 @@ static void heal_all(void)
 {
     faults_repair(NULL);
     healing_await();
-    for (size_t id = 0; id < world.shape.ids; id++) {
-        const char *answer = holders_try(id);
+    for (size_t id = 0; id < id_count(); id++) {
+        const char *answer =
+            id_is_sandbox(id) ? users_try(id) : holders_try(id);
 
         if (answer != NULL) {
             world_fail("no progress", "'%s' gets %s", id_name(id), answer);
@@ -68,6 +69,7 @@ static void close_all(size_t descriptors)
 {
     members_end();
     callers_end();
+    workers_end();
     if (process_allocation_count() != 0) {
         world_fail("leak of memory", "%zu allocations are left",
                    process_allocation_count());
@@ -78,20 +80,26 @@ static void close_all(size_t descriptors)
     }
 }
 
-void run_plan(const struct plan *plan, bool is_traced, struct outcome *outcome)
+void run_plan(const struct plan *plan, enum shown shown,
+              struct outcome *outcome)
 {
     const size_t descriptors = process_descriptor_count();
 
-    world.is_traced = is_traced;
+    world.shown = shown;
     world_begin(plan, outcome);
-    ensure(plan->shape.ids >= IDS_BUSY && plan->shape.ids <= IDS_MAX);
+    ensure(plan->shape.ids >= IDS_BUSY && plan->shape.ids <= LOCKS_MAX);
+    ensure(world.shape.sandboxes == 0 ||
+           (world.shape.sandboxes > AVAILABLE_LATE &&
+            world.shape.sandboxes <= SANDBOXES_MAX));
     form();
     holders_begin();
+    users_begin();
+    workers_begin();
     while (!faults_are_over()) {
         world_tick();
         operator_work();
     }
-    holders_calm_down();
+    world.is_calm = true;
     history_check();
     if (plan->shape.heals_majority) {
         heal_majority();

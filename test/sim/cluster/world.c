@@ -5,10 +5,13 @@
 #include "base/crc32c.h"
 #include "sim/cluster/oracle/oracle.h"
 #include "sim/cluster/system/system.h"
+#include "unit/node/terms.h"
 
 #include <inttypes.h>
 #include <stdarg.h>
 #include <unistd.h>
+
+enum { TERM_SHOWN_MAX = 300 };
 
 struct world world;
 
@@ -36,15 +39,19 @@ bool chance(uint32_t percent)
 }
 
 /* Half of the clocks are as wrong as they may be, and in the worse direction:
- * fast on members, and slow on holders. */
+ * fast on members, and slow on the others. */
 static void make_host(struct host *host)
 {
     const size_t index = host_index(host);
     const bool is_member = index < MEMBER_HOSTS;
+    const bool is_worker = host_is_worker(host);
     const uint32_t worst = is_member ? 2 * DRIFT_MAX_PPM : 0;
 
     (void)snprintf(host->name, sizeof(host->name), "%c%zu@sim",
-                   is_member ? 'm' : 'c', index + 1);
+                   is_member   ? 'm'
+                   : is_worker ? 'w'
+                               : 'c',
+                   1 + index - (is_worker ? FIRST_WORKER : 0));
     world_stream(&host->rng, "host", index);
     world.current = host;
     host->boot_us = (uint64_t)draw_between(1, 100000) * PPM;
@@ -57,6 +64,7 @@ void world_begin(const struct plan *plan, struct outcome *outcome)
 {
     world.plan = plan;
     world.shape = plan->shape;
+    world.shape.sandboxes = plan->shape.workers > 0 ? plan->shape.sandboxes : 0;
     world.outcome = outcome;
     world.observer.rate_ppm = PPM;
     (void)snprintf(world.observer.name, NAME_SIZE, "oracle");
@@ -70,12 +78,30 @@ void trace(const char *format, ...)
 {
     va_list args;
 
-    if (world.is_traced) {
+    if (world.shown == SHOW_STEPS) {
         printf("%6" PRIu64 " ", world.now_ms);
         va_start(args, format);
         (void)vprintf(format, args);
         va_end(args);
         printf("\n");
+    }
+}
+
+void trace_term(struct bytes term, const char *format, ...)
+{
+    char head[NAME_SIZE * 4];
+    struct buf text;
+    va_list args;
+
+    if (world.shown == SHOW_STEPS) {
+        va_start(args, format);
+        (void)vsnprintf(head, sizeof(head), format, args);
+        va_end(args);
+        buf_init(&text, term.size * 8 + NAME_SIZE);
+        terms_print(&text, term);
+        trace("%s %.*s", head, (int)size_min(text.size, TERM_SHOWN_MAX),
+              text.data);
+        buf_close(&text);
     }
 }
 
@@ -95,7 +121,7 @@ void world_fail(const char *rule, const char *format, ...)
     va_start(args, format);
     (void)vsnprintf(world.outcome->failure, FAILURE_SIZE, format, args);
     va_end(args);
-    if (world.is_traced && world.current != &world.observer) {
+    if (world.shown == SHOW_STEPS && world.current != &world.observer) {
         replicas_trace();
     }
     (void)fflush(stdout);
@@ -107,6 +133,9 @@ void world_tick(void)
     world.outcome->end_ms = ++world.now_ms;
     faults_step();
     members_step();
+    if (world.formed_ms != 0) {
+        workers_step();
+    }
     callers_step();
 }
 

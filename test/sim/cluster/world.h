@@ -8,9 +8,13 @@
  *   members.c   settings, starts, turns and ends of members
  *   faults.c    what goes wrong
  *   operator.c  changes of the members, as the manual describes them
- *   restore.c   a final backup, and its restore into a new cluster
+ *   backups.c   backups, and the restore of a final one into a new cluster
+ *   remedies.c  what the operator does after the faults
  *   callers.c   nodes that send calls as gen_server:call does
  *   holders.c   their locks and states
+ *   users.c     their sandboxes and deployments
+ *   values.c    the ids, and the bytes of their states
+ *   workers/    the nodes that run the sandboxes
  *   system/     what replaces the operating system and io/
  *   oracle/     what must hold
  *   program/    the command line: batches of seeds, and shrinking */
@@ -29,10 +33,16 @@
 enum {
     MEMBER_HOSTS = 8, /* the first hosts; not all have a member */
     HOLDERS_MAX = 8,
-    OPERATOR = MEMBER_HOSTS + HOLDERS_MAX,
+    FIRST_USER = MEMBER_HOSTS + HOLDERS_MAX,
+    USERS = 2,
+    FIRST_WORKER = FIRST_USER + USERS,
+    WORKERS_MAX = 4,
+    OPERATOR = FIRST_WORKER + WORKERS_MAX,
     HOSTS = OPERATOR + 1,
-    IDS_BUSY = 3, /* the first ids */
-    IDS_MAX = 24,
+    IDS_BUSY = 3, /* the first locks, and the first sandboxes */
+    LOCKS_MAX = 24,
+    SANDBOXES_MAX = 12,
+    IDS_MAX = LOCKS_MAX + SANDBOXES_MAX,
     NAME_SIZE = 32,
     PPM = 1000 * 1000,
     DRIFT_MAX_PPM = 10 * 1000,
@@ -40,6 +50,17 @@ enum {
 };
 
 #define NEVER UINT64_MAX
+
+struct host;
+
+/* What an Erlang node does. Each function may be NULL. */
+struct behavior {
+    bool (*is_ready)(struct host *host); /* false: it reads nothing now */
+    void (*step)(struct host *host);
+    /* Takes {quorate, 1, Kind, Body}. */
+    void (*message)(struct host *host, struct bytes kind, struct bytes body);
+    void (*down)(struct host *host, const struct host *member);
+};
 
 /* Times are true times, unless their names say otherwise. */
 struct host {
@@ -49,8 +70,14 @@ struct host {
     uint32_t rate_ppm; /* of its clock */
     uint64_t due_ms;   /* it has nothing to do before */
     uint64_t frozen_until_ms;
+    uint64_t thawed_ms;     /* the end of its last freeze, which may be ahead */
     uint64_t dark_until_ms; /* without power, it doesn't close its links */
     struct peers *peers;    /* NULL: it doesn't run */
+
+    /* Only of Erlang nodes. */
+    const struct behavior *behavior;
+    struct inbox inbox;
+    struct caller *callers;
 
     /* Only of members. */
     struct disk *disk;
@@ -69,14 +96,18 @@ struct host {
     for (struct host *each = world.hosts; each < world.hosts + MEMBER_HOSTS; \
          each++)
 
+#define FOREACH_WORKER_HOST(each)                        \
+    for (struct host *each = world.hosts + FIRST_WORKER; \
+         each < world.hosts + FIRST_WORKER + world.shape.workers; each++)
+
 struct world {
     const struct plan *plan;
     struct shape shape;
     struct outcome *outcome;
     uint64_t now_ms;
     uint64_t formed_ms; /* the plan's times count from here; 0: not yet */
-    bool is_traced;
-    bool is_calm;    /* holders begin nothing new */
+    enum shown shown;
+    bool is_calm;    /* callers and sandboxes begin nothing new */
     bool is_private; /* only the operator reaches the members */
     bool is_restoring;
     bool is_spared; /* the faults of the plan are dropped */
@@ -99,6 +130,8 @@ uint32_t draw_between(uint32_t low, uint32_t high);
 bool chance(uint32_t percent);
 
 void trace(const char *format, ...) PRINTF_LIKE(1, 2);
+/* The same, followed by the beginning of a term. */
+void trace_term(struct bytes term, const char *format, ...) PRINTF_LIKE(2, 3);
 void tally(enum tally tally);
 /* Failures with the same `rule` count as the same, in a batch and while a plan
  * shrinks. */
@@ -110,6 +143,11 @@ void world_pass(uint64_t ms);
 static inline size_t host_index(const struct host *host)
 {
     return (size_t)(host - world.hosts);
+}
+
+static inline bool host_is_worker(const struct host *host)
+{
+    return host_index(host) >= FIRST_WORKER && host_index(host) < OPERATOR;
 }
 
 static inline void host_wake(struct host *host, uint64_t at_ms)
@@ -147,8 +185,10 @@ bool faults_are_over(void);
  * be NULL. */
 void faults_repair(struct host *victim);
 
-/* --- operator.c, restore.c ------------------------------------------------ */
+/* --- operator.c, backups.c, remedies.c ------------------------------------ */
 
+void operator_begin(void);
+struct caller *operator_caller(void);
 /* A task is skipped if the operator has another one. */
 void operator_assign(const struct fault *task, struct host *host);
 bool operator_is_busy(void);
@@ -157,25 +197,34 @@ void operator_work(void);
 /* Asks any member, or `member`, and waits for the answer. */
 struct caller *operator_ask(struct host *member, const char *function,
                             const char *arguments);
-void restore_into_new_cluster(void);
+/* Returns NULL if all hosts are in use. */
+struct host *operator_start_new_member(void);
+void backups_take_ordinary(void);
+void backups_restore_final(void);
+void remedies_apply(void);
 
 /* --- callers.c ------------------------------------------------------------ */
 
 struct caller {
     struct host *host;
-    struct inbox inbox;
-    struct host *member; /* for its next call; NULL: any */
-    uint32_t number;     /* of its last call */
+    struct caller *next;  /* of its host */
+    struct host *member;  /* for its next call; NULL: any */
+    const char *function; /* of its last call */
+    uint32_t number;      /* the same */
     bool is_waiting;
     uint64_t give_up_ms;
     struct buf answer; /* as a term; empty: none came */
     struct buf text;   /* the same as text, or "no answer" */
 };
 
-struct caller *caller_of(size_t host);
-void callers_begin(void);
+void callers_start_node(struct host *host, const struct behavior *behavior);
+void callers_stop_node(struct host *host);
 void callers_step(void);
 void callers_end(void);
+void caller_init(struct caller *caller, struct host *host);
+/* Draws how long to wait: nearly as long as the member, or so briefly that the
+ * call is still on its way afterwards. */
+uint32_t caller_patience(void);
 /* Sends a call, and gives up after `patience_ms`. `function` is
  * "module:function". The arguments are a term, or its text as for terms_put().
  */
@@ -187,24 +236,35 @@ void caller_ask(struct caller *caller, uint32_t patience_ms,
 bool caller_got(const struct caller *caller, const char *beginning);
 /* Returns whether the call may be repeated, and may have had an effect. */
 bool caller_is_unclear(const struct caller *caller);
+/* Returns whether the answer is an error of disks, and a fault explains it. */
+bool caller_lacks_disks(const struct caller *caller);
+/* Fails unless the answer is expected, or unclear. */
+void caller_require(const struct caller *caller, bool is_expected);
 /* Returns the number behind this text in the answer; 0: there is none. */
 uint64_t caller_number(const struct caller *caller, const char *text);
 
-/* --- holders.c ------------------------------------------------------------ */
+/* --- holders.c, users.c --------------------------------------------------- */
 
-/* All ids are acquired. Some are also deleted, and some are written without an
- * epoch until their first acquisition. */
-enum id_use { ID_HELD, ID_DELETED, ID_UNOWNED };
-
-enum id_use id_use(size_t id);
-const char *id_name(size_t id);
-/* Returns the number of the write that has produced this state. */
-uint64_t holders_number_of(struct bytes state);
 void holders_begin(void);
-void holder_step(size_t host);
-void holders_calm_down(void);
-/* Reads an id, and then acquires it. Returns the answer that has prevented that
- * for too long, or NULL. */
+void users_begin(void);
+/* Read an id, and then acquire or start it. They return the answer that has
+ * prevented that for too long, or NULL. */
 const char *holders_try(size_t id);
+const char *users_try(size_t id);
+
+/* --- workers/agent.c ------------------------------------------------------ */
+
+void workers_begin(void);
+void workers_step(void); /* starts those that are due */
+void workers_end(void);
+bool workers_seek_lease(void);
+void worker_crash(struct host *host, uint32_t down_ms);
+void worker_sigterm(struct host *host, uint32_t down_ms);
+void worker_repair(struct host *host);
+/* Returns how often it has started; 0: it doesn't run. */
+uint32_t worker_run(const struct host *host);
+uint32_t worker_release_number(const struct host *host);
+/* Returns the release that it would start with now. */
+uint32_t worker_wanted_release(const struct host *host);
 
 #endif

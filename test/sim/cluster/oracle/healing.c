@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  * After the faults, the cluster must repair itself within HEALING_MS:
  *
- *   voters ──> replicas, as reported ──> health ──> the disks ──> rest
+ *   voters ──> replicas, as reported ──> sandboxes ──> rest ──> health ──>
+ * disks
  *
  * Each second the checks are repeated in this order, until all pass at once. */
 #include "base/ensure.h"
@@ -13,12 +14,15 @@
 #include "sim/cluster/system/system.h"
 
 #include <inttypes.h>
+#include <string.h>
 
 enum {
     CHECK_MS = 1000,
     /* A second's heartbeats with their answers at the shortest interval, and as
      * many other frames. */
     IDLE_FRAMES_MAX = 100,
+    RENEWALS_MAX = 3,       /* of a worker in a second */
+    RENEWAL_FRAMES_MAX = 6, /* for each member */
     TEXT_SIZE = 128,
 };
 
@@ -150,9 +154,13 @@ static bool can_spread(uint32_t voters)
 /* These findings are true of the plan's shape, or of the recent past. */
 static bool is_exempt(struct bytes finding, uint32_t voters)
 {
-    /* It counts the elections of the last 15 minutes. */
-    if (bytes_is(finding, "leader_changes")) {
+    /* These report the last 15 minutes, and the last hour. */
+    if (bytes_is(finding, "leader_changes") ||
+        bytes_is(finding, "deployment_failed")) {
         return true;
+    }
+    if (bytes_is(finding, "no_spare_capacity")) {
+        return world.shape.is_tight;
     }
     if (bytes_is(finding, "no_failure_tolerance")) {
         return voters < 3;
@@ -181,7 +189,8 @@ static struct fault_left find_finding(struct host *leader)
         if (!is_exempt(name, voters)) {
             (void)snprintf(rule, sizeof(rule), "health: %.*s", (int)name.size,
                            (const char *)name.data);
-            return (struct fault_left){rule, text};
+            return (struct fault_left){rule,
+                                       strstr(text, rule + strlen("health: "))};
         }
     }
     return (struct fault_left){NULL, NULL};
@@ -191,12 +200,12 @@ static struct fault_left find_finding(struct host *leader)
 
 static struct fault_left find_open_work(void)
 {
-    const char *voter = healing_find_missing_voter();
+    const char *text = healing_find_missing_voter();
     const struct node *node;
     struct replica_sets_report report;
 
-    if (voter != NULL) {
-        return (struct fault_left){"incomplete voters", voter};
+    if (text != NULL) {
+        return (struct fault_left){"incomplete voters", text};
     }
     node = members_settled_leader()->node;
     report = replica_sets_report(node, 0);
@@ -206,14 +215,19 @@ static struct fault_left find_open_work(void)
                                    : report.moving > 0    ? "moving"
                                                           : "waiting"};
     }
+    text = owners_find_open_work(node);
+    if (text != NULL) {
+        return (struct fault_left){"unsettled sandboxes", text};
+    }
     return (struct fault_left){NULL, NULL};
 }
 
-/* A quiet second: nothing is written to the log, and little is sent. */
+/* A quiet second: the log gets only renewals, and little is sent. */
 static struct fault_left find_unrest(void)
 {
     static char text[TEXT_SIZE];
     const uint64_t links = count_in_service() * (count_in_service() - 1) / 2;
+    const uint64_t renewals = (uint64_t)world.shape.workers * RENEWALS_MAX;
     const uint64_t index = oracle_applied_index();
     const uint64_t frames = net_frame_count();
 
@@ -221,8 +235,10 @@ static struct fault_left find_unrest(void)
     (void)snprintf(text, sizeof(text),
                    "%" PRIu64 " entries, %" PRIu64 " frames",
                    oracle_applied_index() - index, net_frame_count() - frames);
-    return oracle_applied_index() != index ||
-                   net_frame_count() - frames > links * IDLE_FRAMES_MAX
+    return oracle_applied_index() - index > renewals ||
+                   net_frame_count() - frames >
+                       links * IDLE_FRAMES_MAX +
+                           renewals * count_in_service() * RENEWAL_FRAMES_MAX
                ? (struct fault_left){"unrest", text}
                : (struct fault_left){NULL, NULL};
 }
@@ -243,6 +259,10 @@ static struct fault_left find_fault(void)
         left.text = replicas_find_fault(members_settled_leader()->node);
         left.rule = left.text != NULL ? "wrong disks" : NULL;
     }
+    if (left.rule == NULL && world.shape.sandboxes > 0) {
+        left.text = replicas_find_timer(members_settled_leader()->node);
+        left.rule = left.text != NULL ? "alarm slept through" : NULL;
+    }
     return left;
 }
 
@@ -253,6 +273,7 @@ void healing_await(void)
 
     while ((left = find_fault()).rule != NULL) {
         trace("not healed: %s: %.300s", left.rule, left.text);
+        remedies_apply();
         if (world.now_ms > until_ms) {
             world_fail(left.rule, "%d s after the faults: %s",
                        HEALING_MS / 1000, left.text);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Judges the states by the answers that callers get. */
 #include "base/ensure.h"
+#include "etf/term.h"
 #include "sim/cluster/oracle/oracle.h"
 #include "sim/linear.h"
 
@@ -40,6 +41,22 @@ uint64_t history_moment(void)
     return moments;
 }
 
+uint64_t history_next_moment(void)
+{
+    return ++moments;
+}
+
+void history_check_loss(size_t id)
+{
+    world_fail("lost state", "'%s' is reported as lost", id_name(id));
+}
+
+bool history_may_be_lost(uint64_t number)
+{
+    (void)number;
+    return false;
+}
+
 void history_end_restore(void)
 {
     restored_moment = moments;
@@ -54,6 +71,36 @@ void history_end(struct access *access, enum access_outcome outcome)
     }
     access->outcome = outcome;
     access->end = outcome == ACCESS_UNKNOWN ? UINT64_MAX : ++moments;
+}
+
+void history_end_read(struct access *access, const struct caller *caller)
+{
+    const bool is_found = caller_got(caller, "{ok,");
+    const bool is_clear = is_found || caller_got(caller, "{error,not_found}");
+
+    if (caller_got(caller, "{error,state_lost}")) {
+        history_check_loss(access->id);
+    } else {
+        caller_require(caller, is_clear || caller_lacks_disks(caller));
+    }
+    access->skips_dropped = true;
+    access->found =
+        is_found ? values_number(term_at(buf_bytes(&caller->answer), 1)) : 0;
+    history_end(access, is_clear ? ACCESS_DONE : ACCESS_UNKNOWN);
+}
+
+void history_add_start(size_t id, uint64_t epoch, uint64_t birth,
+                       uint64_t found, bool replaces)
+{
+    struct access *access = history_begin(ACCESS_ACQUIRE, id);
+
+    (void)replaces;
+    access->is_start = true;
+    access->begin = 0;
+    access->epoch = epoch;
+    access->granted = birth;
+    access->found = found;
+    history_end(access, ACCESS_DONE);
 }
 
 static bool is_done(const struct access *access, enum access_kind kind)
@@ -116,6 +163,14 @@ static uint64_t last_deletion(const struct access *reader)
     return end;
 }
 
+/* guarantees.md: "a rollback drops only the writes of its own deployment". */
+static bool is_dropped_before(uint64_t moment, const struct access *reader,
+                              const struct access *write)
+{
+    return reader->skips_dropped && write != NULL &&
+           oracle_reverted_moment(write->deployment) < moment;
+}
+
 /* A lagging member may acknowledge a write even after the deletion, so the
  * write's acquisition is compared with it. */
 static void require_write(const struct access *reader,
@@ -123,8 +178,11 @@ static void require_write(const struct access *reader,
 {
     const struct access *source = source_of(reader);
 
-    if (write != NULL && (source != NULL ? is_older(source, write)
-                                         : deleted <= write->granted)) {
+    if (write != NULL && !is_dropped_before(reader->end, reader, write) &&
+        (source != NULL
+             ? is_older(source, write)
+             : deleted <= write->granted ||
+                   (reader->is_start && reader->granted == write->granted))) {
         world_fail("lost write",
                    "a %s of '%s' finds %" PRIu64 ", and misses %" PRIu64,
                    reader->kind == ACCESS_READ ? "reader" : "holder",
@@ -143,12 +201,14 @@ static void check_against(const struct access *reader,
         (other->end < reader->begin || is_former)) {
         require_write(reader, other, deleted);
     }
-    if (!has_seen(other) || other->end > reader->begin) {
+    if (!has_seen(other) ||
+        (other->end > reader->begin && !(other->is_start && is_former))) {
         return;
     }
     require_write(reader, source_of(other), deleted);
     if (other->kind == ACCESS_ACQUIRE && source != NULL &&
         source != source_of(other) &&
+        !is_dropped_before(reader->end, reader, source_of(other)) &&
         (source->is_unowned || source->epoch < other->epoch)) {
         world_fail("write after the fence",
                    "%" PRIu64 " changes '%s' after the acquisition of epoch "
@@ -168,6 +228,16 @@ static void check_reader(const struct access *reader)
          source->outcome == ACCESS_REFUSED)) {
         world_fail("effect of a refused write",
                    "'%s' has %" PRIu64 ", which was refused or never sent",
+                   id_name(reader->id), reader->found);
+    }
+    if (is_dropped_before(reader->begin, reader, source)) {
+        world_fail("dropped write", "'%s' has %" PRIu64 " after its rollback",
+                   id_name(reader->id), reader->found);
+    }
+    if (source != NULL && reader->is_start &&
+        source->granted != reader->granted) {
+        world_fail("deleted state returns",
+                   "'%s' was created again, and starts with %" PRIu64,
                    id_name(reader->id), reader->found);
     }
     FOREACH_ACCESS_OF (other, reader->id) {
@@ -190,7 +260,8 @@ static void check_linearizable(void)
     FOREACH_ACCESS (each) {
         bool is_write = each->kind == ACCESS_WRITE;
 
-        if (id_use(each->id) != ID_DELETED &&
+        if (!id_may_be_deleted(each->id) && !id_has_app(each->id) &&
+            !each->is_start &&
             (each->outcome == ACCESS_DONE || is_seen[each->number])) {
             calls[count++] = (struct linear_call){
                 .kind = is_write ? LINEAR_WRITE : LINEAR_READ,

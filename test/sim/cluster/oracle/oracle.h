@@ -4,13 +4,14 @@
  *
  *   watch.c      follows the members, and compares their machines
  *   promises.c   the times that holders of locks were promised
+ *   owners.c     the sandboxes that workers run
  *   history.c    the states that callers have seen
  *   replicas.c   the states that the disks have
  *   healing.c    what must be repaired after the faults */
 #ifndef QUORATE_TEST_SIM_CLUSTER_ORACLE_ORACLE_H
 #define QUORATE_TEST_SIM_CLUSTER_ORACLE_ORACLE_H
 
-#include "sim/cluster/world.h"
+#include "sim/cluster/values.h"
 
 /* --- watch.c -------------------------------------------------------------- */
 
@@ -23,6 +24,9 @@ void oracle_exits(const struct host *host);   /* before it is closed */
 uint64_t oracle_applied_index(void);
 /* Returns whether the member has ever got a snapshot from a leader. */
 bool oracle_has_installed(const struct host *host);
+/* Returns the moment at which a rollback dropped the writes of a deployment, or
+ * NEVER. */
+uint64_t oracle_reverted_moment(uint64_t deployment);
 /* Another cluster follows. Returns the greatest epoch so far. */
 uint64_t oracle_end_cluster(void);
 void oracle_compare_machine(struct host *host);
@@ -39,6 +43,23 @@ void promises_awaited(size_t id, uint64_t epoch);
 void promises_watch(const struct node *node);
 void promises_end_cluster(void);
 
+/* --- owners.c ------------------------------------------------------------- */
+
+struct counter;
+
+void owners_start(const struct counter *counter); /* under a new epoch */
+void owners_check_kill(const struct host *worker);
+/* The sandbox begins with this record, or skips it after a rollback. */
+void owners_check_schema(const struct counter *counter,
+                         const struct record *record);
+void owners_check_dropped(const struct counter *counter,
+                          const struct record *record);
+/* A conflict copy was acknowledged, or read, with this state. */
+void owners_add_copy(uint64_t copy, uint64_t number);
+void owners_check_copy(uint64_t copy, uint64_t number);
+/* Returns where the log and the workers differ or aren't done, or NULL. */
+const char *owners_find_open_work(const struct node *node);
+
 /* --- history.c ------------------------------------------------------------ */
 
 enum access_kind { ACCESS_READ, ACCESS_ACQUIRE, ACCESS_WRITE, ACCESS_DELETE };
@@ -51,10 +72,15 @@ struct access {
     enum access_kind kind;
     size_t id;
     enum access_outcome outcome;
-    bool is_unowned;  /* a write without an epoch */
-    uint64_t epoch;   /* 0: not known */
-    uint64_t granted; /* of a write: the beginning of its acquisition */
+    bool is_unowned; /* a write without an epoch */
+    uint64_t epoch;  /* 0: not known */
+    /* The beginning of a write's acquisition, or of a sandbox's creation. */
+    uint64_t granted;
+    bool is_start; /* of a sandbox, whose beginning is unknown */
     uint64_t seq;
+    uint64_t deployment; /* of a write */
+    bool skips_dropped;  /* a read that follows rollbacks, as recover_state does
+                          */
     uint64_t found;
     uint64_t begin; /* in the order of all beginnings and ends */
     uint64_t end;
@@ -63,7 +89,17 @@ struct access {
 
 struct access *history_begin(enum access_kind kind, size_t id);
 void history_end(struct access *access, enum access_outcome outcome);
+/* Takes the answer of recover_state. */
+void history_end_read(struct access *access, const struct caller *caller);
+/* `replaces`: it starts with a copy, so that a lost state is no error. */
+void history_add_start(size_t id, uint64_t epoch, uint64_t birth,
+                       uint64_t found, bool replaces);
+/* Fails unless a recovery explains that the state is reported as lost. */
+void history_check_loss(size_t id);
+/* Returns whether a recovery came after this write. */
+bool history_may_be_lost(uint64_t number);
 uint64_t history_moment(void);
+uint64_t history_next_moment(void); /* for an event without an access */
 void history_end_restore(void);
 /* Returns the newest write that was acknowledged until a moment, or NULL. */
 const struct access *history_newest_write(size_t id, uint64_t moment);
@@ -75,13 +111,15 @@ void history_check(void);
  */
 
 void replicas_trace(void); /* all records */
-void replicas_watch(const struct node *node);
+void replicas_follow_log(const struct node *node);
 /* Returns what a replica lacks of the writes up to a moment, or NULL. States
  * that have moved since its start are left out. */
 const char *replicas_find_stale(const struct node *node,
                                 const struct host *host, uint64_t moment);
 /* Returns what any member's disk lacks or has too much of, or NULL. */
 const char *replicas_find_fault(const struct node *node);
+/* Returns a stored timer, or NULL. */
+const char *replicas_find_timer(const struct node *node);
 /* Returns a state that can't do without this member's disk, or NULL. */
 const char *replicas_find_dependent(const struct node *node,
                                     const struct host *leaver);

@@ -9,7 +9,7 @@
 
 #include <inttypes.h>
 
-enum { LOCKS_MAX = 4096 };
+enum { HOLDINGS_MAX = 4096 };
 
 struct holding {
     uint64_t epoch;
@@ -19,7 +19,7 @@ struct holding {
 };
 
 static struct {
-    struct holding all[LOCKS_MAX];
+    struct holding all[HOLDINGS_MAX];
     size_t count;
     uint64_t locked; /* the epoch, by the newest log; 0: none */
 } locks[IDS_MAX];
@@ -31,7 +31,7 @@ static struct holding *holding_of(size_t id, uint64_t epoch)
             return &locks[id].all[i];
         }
     }
-    ensure(locks[id].count < LOCKS_MAX);
+    ensure(locks[id].count < HOLDINGS_MAX);
     locks[id].all[locks[id].count].epoch = epoch;
     return &locks[id].all[locks[id].count++];
 }

@@ -4,6 +4,7 @@
 #include "base/ensure.h"
 #include "node/consensus/consensus.h"
 #include "registry/evicted.h"
+#include "registry/releases.h"
 #include "registry/replica_sets.h"
 #include "sim/cluster/oracle/oracle.h"
 #include "sim/cluster/system/system.h"
@@ -15,11 +16,13 @@
 #include <string.h>
 #include <sys/stat.h>
 
-enum { VALUE_SIZE_MAX = 1024 * 1024, TEXT_SIZE = 512 };
+enum { VALUE_SIZE_MAX = 1024 * 1024, TEXT_SIZE = 512, RECORDS_MAX = 8 };
 
 struct stored {
     uint64_t number; /* of the write; 0: there is no value */
     struct state_replica record;
+    struct record chain[RECORDS_MAX];
+    size_t chain_length;
 };
 
 /* A disk is read when it is first needed. */
@@ -61,13 +64,17 @@ static void read_disk(const struct host *host, struct stored stored[IDS_MAX])
     writer = (struct state_writer){.failure = 0};
     rv = state_writer_open(&writer, dir, host->settings.state_map_size, &value);
     rv = rv != 0 ? rv : state_writer_settle(&writer);
-    for (size_t id = 0; rv == 0 && id < world.shape.ids; id++) {
+    for (size_t id = 0; rv == 0 && id < id_count(); id++) {
         stored[id] = (struct stored){.number = 0};
         buf_clear(&value);
         rv = state_txn_get(&writer.env, bytes_of_string(id_name(id)),
                            &stored[id].record, &value);
         if (rv == 0 && value.size > 0) {
-            stored[id].number = holders_number_of(buf_bytes(&value));
+            struct stored *one = &stored[id];
+
+            one->chain_length =
+                values_read(buf_bytes(&value), one->chain, RECORDS_MAX);
+            one->number = one->chain[one->chain_length - 1].number;
         }
     }
     if (rv != 0) {
@@ -97,7 +104,7 @@ void replicas_trace(void)
     struct view view = {.is_read = {false}};
 
     FOREACH_MEMBER_HOST (host) {
-        for (size_t id = 0; id < world.shape.ids && host->member_id != 0 &&
+        for (size_t id = 0; id < id_count() && host->member_id != 0 &&
                             !disk_has_crashed(host->disk);
              id++) {
             const struct stored *stored = stored_at(&view, host, id);
@@ -157,12 +164,12 @@ static void trace_set(const struct node *node, size_t id)
     buf_close(&text);
 }
 
-void replicas_watch(const struct node *node)
+void replicas_follow_log(const struct node *node)
 {
     const struct registry *registry = &node->machine.registry;
     const bool are_evicted_moving = evicted_is_moving(registry);
 
-    for (size_t id = 0; id < world.shape.ids; id++) {
+    for (size_t id = 0; id < id_count(); id++) {
         struct replica_set set;
 
         if (are_evicted_moving ||
@@ -170,7 +177,7 @@ void replicas_watch(const struct node *node)
              set.next != NULL)) {
             moved_ms[id] = world.now_ms;
         }
-        if (world.is_traced) {
+        if (world.shown == SHOW_STEPS) {
             trace_set(node, id);
         }
     }
@@ -184,7 +191,7 @@ static const struct access *needed_write(const struct node *node, size_t id,
     const struct access *write = history_newest_write(id, moment);
     struct replica_set set;
 
-    if (write != NULL && id_use(id) == ID_DELETED &&
+    if (write != NULL && id_may_be_deleted(id) &&
         (!find_set(node, id, &set) || write->epoch < set.created_epoch)) {
         return NULL;
     }
@@ -215,7 +222,7 @@ static bool is_replica(const struct node *node, size_t id, uint64_t member)
 static const char *find_stale(struct view *view, const struct node *node,
                               const struct host *host, uint64_t moment)
 {
-    for (size_t id = 0; id < world.shape.ids; id++) {
+    for (size_t id = 0; id < id_count(); id++) {
         const struct access *write = needed_write(node, id, moment);
         const struct stored *stored;
 
@@ -260,7 +267,7 @@ static const char *find_removed(struct view *view, const struct node *node,
     if (registry->evicted == NULL && oracle_has_installed(host)) {
         return NULL;
     }
-    for (size_t id = 0; id < world.shape.ids; id++) {
+    for (size_t id = 0; id < id_count(); id++) {
         const struct stored *stored = stored_at(view, host, id);
         const struct bytes key = bytes_of_string(id_name(id));
         struct replica_set set;
@@ -284,7 +291,7 @@ static const char *find_scarce(struct view *view, const struct node *node)
         world.shape.rf != 0 ? world.shape.rf : REPLICA_SET_SIZE_DEFAULT,
         now->voter_count);
 
-    for (size_t id = 0; id < world.shape.ids; id++) {
+    for (size_t id = 0; id < id_count(); id++) {
         const struct access *write = needed_write(node, id, NEVER);
         size_t count = 0;
 
@@ -300,6 +307,43 @@ static const char *find_scarce(struct view *view, const struct node *node)
                          : wanted)) {
             return say("only %zu voters have write %" PRIu64 " of '%s'", count,
                        write->number, id_name(id));
+        }
+    }
+    return NULL;
+}
+
+/* Returns the timer of the newest record that no rollback has dropped. */
+static uint64_t timer_of(const struct stored *stored, const struct node *node)
+{
+    for (size_t i = stored->chain_length; i-- > 0;) {
+        if (!releases_is_reverted(&node->machine.registry,
+                                  stored->chain[i].deployment)) {
+            return stored->chain[i].timer_ms;
+        }
+    }
+    return 0;
+}
+
+/* No timers are set after the faults, so each has to fire and vanish. A single
+ * replica may keep a write that was never acknowledged. */
+const char *replicas_find_timer(const struct node *node)
+{
+    const struct membership *now = consensus_membership(node);
+    struct view view = {.is_read = {false}};
+
+    for (size_t id = world.shape.ids; id < id_count(); id++) {
+        const struct access *write = needed_write(node, id, NEVER);
+        bool has_timer = write != NULL && id_use(id) == ID_SERVER;
+
+        for (uint32_t i = 0; has_timer && i < now->voter_count; i++) {
+            const struct stored *stored =
+                stored_at(&view, members_host_of(now->voters[i]), id);
+
+            has_timer = !history_covers(stored->number, write) ||
+                        timer_of(stored, node) != 0;
+        }
+        if (has_timer) {
+            return say("the timer of '%s' doesn't fire", id_name(id));
         }
     }
     return NULL;
@@ -327,7 +371,7 @@ const char *replicas_find_fault(const struct node *node)
 const char *replicas_find_dependent(const struct node *node,
                                     const struct host *leaver)
 {
-    for (size_t id = 0; id < world.shape.ids; id++) {
+    for (size_t id = 0; id < id_count(); id++) {
         struct replica_set set;
 
         if (needed_write(node, id, NEVER) != NULL && find_set(node, id, &set) &&

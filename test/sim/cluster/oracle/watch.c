@@ -7,6 +7,7 @@
 #include "node/internal.h"
 #include "node/states/shared/data.h"
 #include "node/states/states.h"
+#include "registry/releases.h"
 #include "sim/cluster/oracle/oracle.h"
 #include "sim/cluster/system/system.h"
 
@@ -23,6 +24,7 @@ static struct process {
     bool was_stopped;
     bool has_company;   /* another member was stopped during its stop */
     bool was_needed;    /* during its stop */
+    bool is_last;       /* it says that it has the only copy */
     bool asks_for_disk; /* its last words say that its disk must be kept */
 } processes[MEMBER_HOSTS];
 
@@ -39,6 +41,11 @@ static struct digest {
     uint64_t sum;
     const struct host *host;
 } digests[DIGESTS];
+static struct revert {
+    uint64_t deployment;
+    uint64_t moment;
+} reverts[RELEASE_DEPLOYMENTS_MAX];
+static size_t revert_count;
 static uint64_t applied_index;
 static uint64_t applied_epoch;
 
@@ -52,6 +59,31 @@ bool oracle_has_installed(const struct host *host)
     return careers[host_index(host)].has_installed;
 }
 
+uint64_t oracle_reverted_moment(uint64_t deployment)
+{
+    for (size_t i = 0; i < revert_count; i++) {
+        if (reverts[i].deployment == deployment) {
+            return reverts[i].moment;
+        }
+    }
+    return NEVER;
+}
+
+static void note_reverts(const struct releases *releases)
+{
+    for (uint32_t i = 0; releases != NULL && i < releases->deployment_count;
+         i++) {
+        const struct deployment *each = &releases->deployments[i];
+
+        if (each->phase == DEPLOYMENT_REVERTED &&
+            oracle_reverted_moment(each->number) == NEVER) {
+            ensure(revert_count < RELEASE_DEPLOYMENTS_MAX);
+            reverts[revert_count++] = (struct revert){
+                .deployment = each->number, .moment = history_moment()};
+        }
+    }
+}
+
 uint64_t oracle_end_cluster(void)
 {
     applied_index = 0;
@@ -61,6 +93,21 @@ uint64_t oracle_end_cluster(void)
 }
 
 /* --- Members at the same index have the same machine ---------------------- */
+
+/* Sandboxes name their workers by numbers, which follow a hash table's order.
+ */
+static void number_workers(const struct registry *registry)
+{
+    FOREACH_WORKER_HOST(host)
+    {
+        struct worker *worker =
+            registry_worker(registry, bytes_of_string(host->name));
+
+        if (worker != NULL) {
+            worker->snapshot_number = (uint32_t)host_index(host);
+        }
+    }
+}
 
 /* The records of a snapshot come in any order, so their hashes are added. */
 static uint64_t sum_of(struct command_machine *machine)
@@ -72,6 +119,7 @@ static uint64_t sum_of(struct command_machine *machine)
 
     command_snapshot_init(&snapshot);
     ensure(command_snapshot_begin(&snapshot, machine, BYTES_MAX) == 0);
+    number_workers(&machine->registry);
     ensure(command_snapshot_make(&snapshot, BYTES_MAX) == 0);
     ensure(snapshot.is_whole);
     cursor = cursor_of(buf_bytes(&snapshot.bytes));
@@ -162,7 +210,7 @@ void oracle_stopped(const struct host *host)
 
 /* The exceptions are in docs/operations/members.md: nothing is handed over with
  * `keep_size` or `stay`, or if all members stop, and a member that has no
- * majority to hand over to logs that its disk must be kept. */
+ * majority or no member to hand over to logs that its disk must be kept. */
 void oracle_exits(const struct host *host)
 {
     const struct process *process = &processes[host_index(host)];
@@ -172,7 +220,7 @@ void oracle_exits(const struct host *host)
     if (node->exit_code != 0 || node->begins_anew || !process->was_stopped ||
         node->lifecycle->shutdown.is_orphan || !member_leaves(node->self) ||
         (node->self->flags & MEMBER_KEEPS_SIZE) != 0 || process->has_company ||
-        (process->asks_for_disk && !process->was_needed) ||
+        (process->asks_for_disk && !process->was_needed) || process->is_last ||
         node->machine.applied_index < applied_index) {
         return;
     }
@@ -202,9 +250,10 @@ void oracle_logged(const struct host *host, const char *event)
 {
     struct career *career = &careers[host_index(host)];
 
-    if (strcmp(event, "disk_needed") == 0 ||
-        strcmp(event, "last_member") == 0) {
+    if (strcmp(event, "disk_needed") == 0) {
         processes[host_index(host)].asks_for_disk = true;
+    } else if (strcmp(event, "last_member") == 0) {
+        processes[host_index(host)].is_last = true;
     } else if (strcmp(event, "replicas_taken_over") == 0) {
         career->has_taken_over = career->has_lost_state;
         tally(TALLY_OF_TAKEOVERS);
@@ -230,8 +279,9 @@ void oracle_watch(struct host *host)
     if (index > applied_index) {
         applied_index = index;
         applied_epoch = command_epoch(&node->machine, index);
+        note_reverts(node->machine.registry.releases);
         promises_watch(node);
-        replicas_watch(node);
+        replicas_follow_log(node);
     }
     if (index % COMPARE_EVERY == 0) {
         oracle_compare_machine(host);

@@ -168,7 +168,7 @@ static void start_seed(const struct batch_config *config, uint64_t seed)
     } else {
         ensure(plan_draw(&plan, seed, config->pins) == NULL);
     }
-    children_start(&plan, false);
+    children_start(&plan, SHOW_NOTHING);
 }
 
 bool batch_run(const struct batch_config *config)

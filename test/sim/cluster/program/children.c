@@ -51,18 +51,18 @@ static const char *temporary_dir(void)
 
 /* All paths are relative, so that no frame depends on the directory's name. */
 static void run_child(const struct child *child, const struct plan *plan,
-                      bool is_traced)
+                      enum shown shown)
 {
     const struct rlimit limit = {.rlim_cur = CPU_MAX_S,
                                  .rlim_max = CPU_MAX_S + 1};
 
     (void)setrlimit(RLIMIT_CPU, &limit); /* there may be a lower one */
     ensure(chdir(child->dir) == 0);
-    run_plan(plan, is_traced, child->outcome);
+    run_plan(plan, shown, child->outcome);
     exit(0);
 }
 
-void children_start(const struct plan *plan, bool is_traced)
+void children_start(const struct plan *plan, enum shown shown)
 {
     struct child *child = find_child(0);
 
@@ -80,7 +80,7 @@ void children_start(const struct plan *plan, bool is_traced)
     child->pid = fork();
     ensure(child->pid >= 0);
     if (child->pid == 0) {
-        run_child(child, plan, is_traced);
+        run_child(child, plan, shown);
     }
     count++;
 }

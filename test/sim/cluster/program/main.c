@@ -25,11 +25,13 @@ static const char usage[] =
     "pattern\n"
     "  --plan FILE   takes the shape and the faults from a file\n"
     "  --shrink N    shrinks the plan of a failure, in at most N runs\n"
+    "  --record      prints only the decisions of the workers, as terms\n"
     "  NAME=NUMBER   pins a field of the shape, or the weight of a fault\n";
 
 struct options {
     struct batch_config batch;
     bool has_seed;
+    bool records;
     uint64_t shrink_runs;
     const char *plan_file;
 };
@@ -73,6 +75,7 @@ static struct options parse_options(int argc, char **argv)
         {"until", required_argument, NULL, 'u'},
         {"plan", required_argument, NULL, 'p'},
         {"shrink", required_argument, NULL, 's'},
+        {"record", no_argument, NULL, 'r'},
         {NULL, 0, NULL, 0}};
     struct options options = {.batch.jobs = count_cpus()};
     int option;
@@ -101,6 +104,9 @@ static struct options parse_options(int argc, char **argv)
         case 's':
             options.shrink_runs = number_of(optarg, 1, INT32_MAX);
             break;
+        case 'r':
+            options.records = true;
+            break;
         default:
             refuse(argv[optind - 1]);
         }
@@ -126,12 +132,21 @@ static void read_plan(const char *path, struct plan *plan)
     }
 }
 
+static bool record(const struct plan *plan)
+{
+    struct child_result result;
+
+    children_start(plan, SHOW_RECORD);
+    children_await(&result);
+    return result.outcome.rule[0] == '\0';
+}
+
 static bool show(struct plan *plan, uint64_t shrink_runs)
 {
     struct child_result result;
 
     plan_print(plan, stdout);
-    children_start(plan, true);
+    children_start(plan, SHOW_STEPS);
     children_await(&result);
     if (result.outcome.rule[0] == '\0') {
         printf("sim-cluster: ok, seed %" PRIu64 ", hash %08x\n", plan->seed,
@@ -170,6 +185,9 @@ int main(int argc, char **argv)
         batch->first = options.has_seed ? batch->first : plan.seed;
         batch->plan = &plan;
         plan.seed = batch->first;
+    }
+    if (options.records) {
+        return record(&plan) ? 0 : 1;
     }
     if (batch->count == 0 && batch->seconds == 0) {
         return show(&plan, options.shrink_runs) ? 0 : 1;

@@ -29,7 +29,7 @@ struct child_result {
     struct outcome outcome;
 };
 
-void children_start(const struct plan *plan, bool is_traced);
+void children_start(const struct plan *plan, enum shown shown);
 size_t children_count(void);
 /* Waits for any child. A signal or a sanitizer's exit becomes its failure. */
 void children_await(struct child_result *ret_result);

@@ -37,7 +37,7 @@ static bool try_without(struct plan *plan, size_t first, size_t count,
     for (uint64_t i = 0; i < seeds && runs_left > 0; i++) {
         shorter.seed = plan->seed + i;
         runs_left--;
-        children_start(&shorter, false);
+        children_start(&shorter, SHOW_NOTHING);
         children_await(&result);
         if (strcmp(result.outcome.rule, rule) == 0) {
             drop_later_faults(&shorter, &result.outcome);

@@ -191,6 +191,7 @@ static void take_turn(struct loop *loop)
     bool is_due = loop->deadline_ms <= host_clock_ms(host);
 
     threads_step();
+    watches_step(loop);
     while (finish_work(loop, world.now_ms)) {
         is_due = true;
     }

@@ -18,7 +18,8 @@
 enum {
     OUT_SIZE_MAX = 16 * 1024 * 1024,
     INSERTS_MAX = 256,
-    NOTICE_MAX_MS = 300
+    NOTICE_MAX_MS = 300,
+    RETRANSMIT_MS = 200
 };
 
 struct packet {
@@ -37,6 +38,8 @@ struct peer {
     struct peer *other; /* NULL: the link is broken */
     uint64_t down_ms;   /* when this end learns of that */
     uint32_t creation;
+    uint64_t acked_count; /* packets of this end */
+    uint64_t unacked_ms;  /* since when one lacks its acknowledgement; or 0 */
     enum stage stage;
     struct list packets; /* for this end */
     struct buf out;
@@ -228,9 +231,38 @@ int peers_dial(struct peers *peers, struct bytes name, const char *address,
 
 /* --- Traffic -------------------------------------------------------------- */
 
+/* The kernel acknowledges packets even for a frozen process. */
+static void follow_acks(struct peer *peer, bool sends)
+{
+    const struct host *near = peer->peers->host;
+    const bool is_clear =
+        peer->other != NULL &&
+        world.now_ms >= route_of(near, peer->host)->stalled_until_ms &&
+        world.now_ms >= route_of(peer->host, near)->stalled_until_ms;
+
+    if (is_clear) {
+        peer->acked_count += sends || peer->unacked_ms != 0;
+        peer->unacked_ms = 0;
+    } else if (sends && peer->unacked_ms == 0) {
+        peer->unacked_ms = world.now_ms;
+    }
+}
+
+/* Only the links of workers have these counters. */
+bool peer_traffic(const struct peer *peer, struct sys_tcp_traffic *ret_traffic)
+{
+    *ret_traffic = (struct sys_tcp_traffic){
+        .packets = peer->acked_count,
+        .acked = peer->acked_count,
+        .unanswered = peer->unacked_ms != 0 &&
+                      world.now_ms >= peer->unacked_ms + RETRANSMIT_MS};
+    return host_is_worker(peer->host);
+}
+
 static void send_packet(struct peer *peer, struct buf *frames)
 {
     ensure(buf_error(frames) == 0);
+    follow_acks(peer, frames->size > 0);
     if (frames->size > 0 && peer->other != NULL) {
         struct route *route = route_of(peer->peers->host, peer->host);
         struct packet *packet = malloc(sizeof(*packet) + frames->size);
@@ -458,11 +490,20 @@ size_t peers_link_count(const struct peers *peers)
     return count;
 }
 
-/* No peer here sends wrong input, or has files that went back in time. */
+/* No peer here sends wrong input. A member sends its workers away after a
+ * snapshot, and before it exits. */
 void peer_cut(struct peer *peer, const char *reason)
 {
-    world_fail("needless cut", "%s cuts its link to %s: %s",
-               world.current->name, peer->host->name, reason);
+    if (!host_is_worker(peer->host) || strstr(reason, "this member") == NULL) {
+        world_fail("needless cut", "%s cuts its link to %s: %s",
+                   world.current->name, peer->host->name, reason);
+    }
+    end_link(peer);
+}
+
+struct host *net_host_of(const struct peer *peer)
+{
+    return peer->host;
 }
 
 void peer_cut_for_silence(struct peer *peer)

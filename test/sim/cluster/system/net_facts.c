@@ -27,13 +27,6 @@ void peer_set_paced(struct peer *peer, bool is_paced)
     (void)is_paced;
 }
 
-bool peer_traffic(const struct peer *peer, struct sys_tcp_traffic *ret_traffic)
-{
-    (void)peer;
-    (void)ret_traffic;
-    return false;
-}
-
 /* clang-format off */
 RETURNS(bool peers_name_may_be_taken(const struct peers *p), p, false)
 RETURNS(size_t peers_connection_count(const struct peers *p), p, 0)

@@ -38,7 +38,7 @@ void log_write(const char *file, enum log_level level, const char *event,
     va_list args;
 
     (void)file;
-    if (level != LOG_DEBUG && world.is_traced) {
+    if (level != LOG_DEBUG && world.shown == SHOW_STEPS) {
         va_start(args, format);
         (void)vsnprintf(text, sizeof(text), format, args);
         va_end(args);

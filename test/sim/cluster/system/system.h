@@ -7,6 +7,7 @@
  *   threads.c   the threads of the stores, as coroutines
  *   net.c       io/peers.h: links that are slow, stall and break
  *   net_facts.c the rest of that header
+ *   watches.c   the processes of embedded workers
  *   calls.c     the calls that write and flush files
  *   disks.c     what a crash or a power cut leaves of those files
  *   process.c   the log, assertions, memory, limits and facts of the machine */
@@ -58,6 +59,12 @@ void net_break(struct host *a, struct host *b);
 void net_stall(const struct host *from, struct host *to, uint32_t ms);
 void net_repair(void);
 uint64_t net_frame_count(void);
+struct host *net_host_of(const struct peer *peer); /* at the other end */
+
+/* --- watches.c ------------------------------------------------------------ */
+
+void watches_tell_exit(const struct host *worker);
+void watches_step(const struct loop *loop);
 
 /* --- disks.c -------------------------------------------------------------- */
 

@@ -1,0 +1,126 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * After the faults, the operator undoes what users have left behind, and
+ * applies the remedies that the manual gives for what waits for a person. None
+ * of these calls repairs a replica. */
+#include "node/consensus/consensus.h"
+#include "registry/conflict_copies.h"
+#include "registry/releases.h"
+#include "sim/cluster/values.h"
+
+#include <stdarg.h>
+
+enum { TEXT_SIZE = 128 };
+
+static const struct registry *registry(void)
+{
+    static const struct registry none;
+    const struct host *leader = members_settled_leader();
+
+    return leader != NULL ? &leader->node->machine.registry : &none;
+}
+
+static void ask(const char *function, const char *format, ...)
+    PRINTF_LIKE(2, 3);
+
+static void ask(const char *function, const char *format, ...)
+{
+    char text[TEXT_SIZE];
+    va_list args;
+
+    va_start(args, format);
+    (void)vsnprintf(text, sizeof(text), format, args);
+    va_end(args);
+    (void)operator_ask(NULL, function, text);
+}
+
+static void end_deployments(void)
+{
+    const struct releases *releases = registry()->releases;
+    bool keeps_dropped = false;
+
+    for (uint32_t i = 0; releases != NULL && i < releases->deployment_count;
+         i++) {
+        keeps_dropped |= deployment_keeps_dropped(&releases->deployments[i]);
+    }
+    if (releases_open(registry(), bytes_of_string("shop")) != NULL) {
+        ask("deployment:rollback", "[shop, #{force => true}]");
+    } else if (keeps_dropped) {
+        ask("deployment:discard", "[shop]");
+    }
+}
+
+static void open_worker(struct host *host)
+{
+    const struct worker *worker =
+        registry_worker(registry(), bytes_of_string(host->name));
+
+    if (worker != NULL && worker->standing != WORKER_OPEN) {
+        ask("quorate:uncordon", "[%s]", host->name);
+    } else if (worker_release_number(host) != worker_wanted_release(host)) {
+        worker_sigterm(host, 0);
+    }
+}
+
+static bool has_copy(struct bytes id)
+{
+    if (registry()->copy_count == 0) {
+        return false;
+    }
+    LIST_FOREACH (link, &registry()->copies) {
+        if (bytes_equal(LIST_ENTRY(link, struct copy, link)->id, id)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A backoff takes up to five minutes, and a quarantine longer. */
+static void attend(size_t id)
+{
+    const struct bytes key = bytes_of_string(id_name(id));
+    const struct sandbox *record = registry_sandbox(registry(), key);
+
+    if (record != NULL && (record->status == SANDBOX_FAILED ||
+                           (record->status == SANDBOX_UNPLACED &&
+                            (record->failures > 0 || record->is_troubled)))) {
+        ask("quorate:retry_sandbox", "[\"%s\"]", id_name(id));
+    } else if (has_copy(key) && (record == NULL || !record->is_restoring)) {
+        ask("conflict_resolver:discard_copies", "[\"%s\"]", id_name(id));
+    }
+}
+
+/* A lost voter keeps its vote until there is a member that can take it. */
+static void provide_successor(void)
+{
+    const struct host *leader = members_settled_leader();
+    const struct membership *now;
+    bool is_lost = false;
+
+    if (leader == NULL || !world.shape.is_automatic) {
+        return;
+    }
+    now = consensus_membership(leader->node);
+    for (uint32_t i = 0; i < now->voter_count; i++) {
+        is_lost |= members_host_of(now->voters[i]) == NULL;
+    }
+    FOREACH_MEMBER_HOST (host) {
+        is_lost &= !host->is_in_service ||
+                   (membership_roles(now, host->member_id) & ROLE_VOTER) != 0;
+    }
+    if (is_lost) {
+        (void)operator_start_new_member();
+    }
+}
+
+void remedies_apply(void)
+{
+    provide_successor();
+    end_deployments();
+    FOREACH_WORKER_HOST(host)
+    {
+        open_worker(host);
+    }
+    for (size_t id = world.shape.ids; id < id_count(); id++) {
+        attend(id);
+    }
+}
