@@ -68,16 +68,26 @@ static void drop_values(struct state_db *db, size_t begin, size_t end)
     }
 }
 
-static void count_refusals(struct state_db *db, size_t begin, size_t end)
+static void note_refusals(struct state_db *db, size_t begin, size_t end)
 {
     _Atomic uint64_t *count = &db->writer.figures.no_room_in_a_row;
 
     for (size_t i = begin; i < end; i++) {
-        const struct state_item *item = db->batch[i];
+        struct state_item *item = db->batch[i];
         struct state_message answer;
 
-        if (item->is_forget || !item->wants_room ||
+        if (item->is_forget || item->is_inventory ||
+            item->request.kind == STATE_KIND_READ ||
             state_message_decode(buf_bytes(&item->answer), &answer) != 0) {
+            continue;
+        }
+        item->is_refused = answer.status != STATE_STATUS_OK;
+        if (answer.status == STATE_STATUS_NO_SPACE ||
+            answer.status == STATE_STATUS_IO) {
+            atomic_fetch_add_explicit(&db->writer.figures.refused, 1,
+                                      memory_order_relaxed);
+        }
+        if (!item->wants_room) {
             continue;
         }
         if (answer.status == STATE_STATUS_NO_SPACE) {
@@ -96,7 +106,7 @@ static void publish(struct state_db *db, size_t begin, size_t end)
     for (size_t i = begin; db->changed != NULL && i < end; i++) {
         state_batch_tell(db->batch[i], db->changed, db->ready_arg);
     }
-    count_refusals(db, begin, end);
+    note_refusals(db, begin, end);
     drop_values(db, begin, end);
     (void)pthread_mutex_lock(&db->lock);
     for (size_t i = begin; i < end; i++) {

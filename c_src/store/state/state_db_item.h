@@ -23,6 +23,7 @@ struct state_item {
     bool is_forget;        /* a deletion, which has no answer */
     bool is_retire;        /* ... that keeps the promise of a replica set */
     struct state_db_log log; /* see state_db_submit_shared() */
+    bool is_refused;         /* a change that was not made */
     bool wants_room;         /* had a value to store */
     bool is_changed;         /* has changed the store */
     bool is_damaged;         /* the record is damaged, and stays so */

@@ -73,6 +73,10 @@ void state_recent_note(struct state_recent *recent,
         (!item->is_forget && item->request.kind == STATE_KIND_READ)) {
         return;
     }
+    if (item->is_refused) {
+        slot->id_size = 0;
+        return;
+    }
     slot->has_record = item->has_record;
     slot->record = item->record.replica;
 }

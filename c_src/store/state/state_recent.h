@@ -5,8 +5,9 @@
  * state_db, whose lock guards it.
  *
  * An answer from here has all that this replica has acknowledged, and the
- * numbers of the writes that wait, as if it had waited behind them. A number
- * that gets lost with its write is skipped, which does no harm. */
+ * numbers of the writes that wait, as if it had waited behind them. An id is
+ * forgotten when a write is refused, or the replica would seem to have that
+ * version, and never be repaired. */
 #ifndef QUORATE_STORE_STATE_STATE_RECENT_H
 #define QUORATE_STORE_STATE_STATE_RECENT_H
 

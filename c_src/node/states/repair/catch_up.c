@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Brings this member's replicas up to date. A write is done once a majority has
  * it, and is never sent again to a replica that was away. So after its start,
- * after a lost link and once a day, a member checks its states in a pass:
+ * after a lost link or a refused write, and once a day, a member checks its
+ * states in a pass:
  *
  *   MAJORITY ──> OWN ──older──> REPAIR ──> VERIFY
  *
@@ -340,6 +341,7 @@ struct states_lag catch_up_lag(const struct node *node)
         count = count < up->failed_before ? count : up->failed_before;
     }
     count = u64_max(count, up->loaded_count + entry_rounds_lag(node));
+    count = u64_max(count, up->recheck_ms != 0);
     return (struct states_lag){.count = count < stored ? count : stored,
                                .has_stale = up->has_stale};
 }
@@ -357,6 +359,27 @@ bool catch_up_has_passed(const struct node *node)
 
 /* --- Events --------------------------------------------------------------- */
 
+/* A store may refuse single writes, and work otherwise. The other replicas may
+ * have taken them, so that counts as a failed check. The pass waits until the
+ * refusals have ended, since its repairs would be refused too. */
+static void watch_refusals(struct node *node)
+{
+    struct catch_up *up = &node->states->catch_up;
+    uint64_t refused = state_db_figures(node->states->db)->refused;
+
+    if (refused != up->refused) {
+        up->refused = refused;
+        up->recheck_ms =
+            node->now_ms +
+            u64_max(UNDER_WAY_MS, (uint64_t)PAUSE_MS << up->doublings);
+    } else if (up->recheck_ms != 0 && node->now_ms >= up->recheck_ms &&
+               !up->is_passing) {
+        up->recheck_ms = 0;
+        up->failed = u64_max(up->failed, 1);
+        up->again_ms = node->now_ms;
+    }
+}
+
 void catch_up_tick(struct node *node)
 {
     struct catch_up *up = &node->states->catch_up;
@@ -368,6 +391,7 @@ void catch_up_tick(struct node *node)
         catch_up_again(node);
     }
     up->had_failed_disk = member_disk_has_failed(node->self);
+    watch_refusals(node);
     /* A failing store has refused writes. A leaver abandons its pass, which
      * would slow its handover. */
     up->is_due |= node->states->db_trouble != 0 || node->is_leaving;
@@ -424,7 +448,7 @@ void catch_up_evicted(struct node *node, struct bytes id)
 {
     const struct catch_up *up = &node->states->catch_up;
 
-    if (up->is_due || up->failed > 0 ||
+    if (up->is_due || up->failed > 0 || up->recheck_ms != 0 ||
         (up->is_passing && !up->is_routine && !up->has_sandboxes &&
          bytes_compare(id, id_buf_bytes(&up->after)) > 0)) {
         entry_rounds_again(node);

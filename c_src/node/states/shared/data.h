@@ -115,7 +115,9 @@ struct catch_up {
     uint64_t failed_before; /* in the previous pass; UINT64_MAX: unknown */
     uint32_t doublings;
     uint64_t again_ms;
-    uint64_t repaired; /* since the start */
+    uint64_t refused;    /* writes, by the store; as of the last tick */
+    uint64_t recheck_ms; /* of the pass that looks for them; 0: none is owed */
+    uint64_t repaired;   /* since the start */
     uint64_t repaired_told;
     struct peer_lag peers[MEMBERS_MAX];
 };

@@ -94,6 +94,19 @@ static void it_does_not_wait_for_the_disk(void **state)
     assert_version(fixture, "a", 5, 1 + HELD_BACK);
 }
 
+/* The repair asks this way whether the replica is current. */
+static void a_refused_write_leaves_no_version(void **state)
+{
+    struct fixture *fixture = *state;
+    struct bytes value = bytes_of_string("value");
+
+    assert_int_equal(write_value(fixture, "a", 5, 1, value), STATE_STATUS_OK);
+    assert_int_equal(promise(fixture, "a", 8), STATE_STATUS_OK);
+    assert_int_equal(write_value(fixture, "a", 5, 2, value),
+                     STATE_STATUS_STALE_EPOCH);
+    assert_version(fixture, "a", 5, 1);
+}
+
 /* More ids than are kept in memory; each question has the answer of its own
  * id. */
 static void many_ids_are_told_apart(void **state)
@@ -125,6 +138,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(a_brief_question_gets_the_newest_version),
         TEST(it_does_not_wait_for_the_disk),
+        TEST(a_refused_write_leaves_no_version),
         TEST(many_ids_are_told_apart),
     };
 
