@@ -26,6 +26,7 @@ enum {
     PACED_KEYS_MIN = 2,            /* whose pages are written at a time */
     PACED_STEPS_MAX = 256,         /* each waits for the disk once */
     DISK_KEPT = 16 * 1024 * 1024,  /* for the log and the states */
+    TROUBLE_MS = 60000,            /* a failed write is reported so long */
 };
 
 static const char file_name[] = "entries.mdb";
@@ -63,6 +64,7 @@ struct entry_db {
     struct list answers;
     size_t answers_size;
     struct entry_db_status status;
+    uint64_t trouble_ms; /* when the last write failed */
     bool is_closing;
 };
 
@@ -194,6 +196,7 @@ static void run_write(struct entry_db *db, struct entry_txn *txn,
     } else if (txn->rv != 0 && txn->rv != ERR_MALFORMED &&
                txn->rv != ERR_BUSY) {
         db->status.trouble = txn->rv;
+        db->trouble_ms = clock_now_ms();
     }
     (void)pthread_mutex_unlock(&db->lock);
 }
@@ -422,6 +425,11 @@ struct entry_db_status entry_db_status(struct entry_db *db)
 
     (void)pthread_mutex_lock(&db->lock);
     status = db->status;
+    /* No later write may come to show that the disk works again. */
+    if (status.trouble != 0 && status.used_size < db->config.size_max &&
+        clock_now_ms() - db->trouble_ms >= TROUBLE_MS) {
+        status.trouble = 0;
+    }
     (void)pthread_mutex_unlock(&db->lock);
     return status;
 }

@@ -40,7 +40,7 @@ static inline uint64_t entry_head_position(const struct entry_head *head)
 struct entry_db_status {
     struct entry_head head;
     uint64_t used_size;
-    int trouble; /* why the last items could not be stored, or 0 */
+    int trouble; /* why items could not be stored lately, or 0 */
 };
 
 /* Errors as of state_db_open(); ERR_CORRUPT also if the file is gone. */
