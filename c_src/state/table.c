@@ -448,6 +448,11 @@ void table_go_on(struct state_table *table, struct operation *operation,
                                                          : now_ms + LOOK_MS);
     } else if (operation->phase == OPERATION_BACKOFF) {
         begin_again(table, operation, now_ms);
+    } else if (operation->refused != 0 && operation->retries > 0 &&
+               !operation->is_away) {
+        /* The silent replicas may be down. A new attempt, with a higher ballot
+         * or a newer version, can do without them. */
+        table_begin_backoff(table, operation, now_ms);
     } else {
         operation->retries++;
         table_send(table, operation, now_ms);

@@ -25,6 +25,27 @@ static void failures_of_a_minority_are_borne(void **state)
     assert_completed(fixture, ERR_IO, 0, 0);
 }
 
+/* Replica 2 has the ballot of the first seal, which is the higher one in half
+ * of the epochs. */
+static void a_refused_seal_does_not_wait_for_a_lost_replica(void **state)
+{
+    struct fixture *fixture = *state;
+
+    write_now(fixture, 1, 1, "one");
+    for (uint64_t epoch = 2; epoch < 22; epoch++) {
+        cut(fixture, 1, true);
+        cut(fixture, 3, false);
+        start_other(fixture, 0, STATE_SEAL, epoch);
+        run(fixture);
+        assert_completed(fixture, 0, epoch, 0);
+        cut(fixture, 1, false);
+        cut(fixture, 3, true);
+        start_other(fixture, 1, STATE_SEAL, epoch);
+        pass(fixture, (uint64_t)5 * STATE_RETRY_MS);
+        assert_completed(fixture, 0, epoch, 0);
+    }
+}
+
 static void damage(struct fixture *fixture, uint64_t id)
 {
     network_replica(&fixture->network, id)->value[0] ^= 1;
@@ -290,6 +311,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         TEST(failures_of_a_minority_are_borne),
+        TEST(a_refused_seal_does_not_wait_for_a_lost_replica),
         TEST(a_damaged_value_is_taken_from_another_replica),
         TEST(one_damaged_replica_of_two_is_repaired),
         TEST(requests_that_cannot_be_are_refused),
