@@ -79,6 +79,10 @@ COMMAND_TABLE(APPLY_FUNCTION)
  * step. The command then ends here, and apply_rest() continues. */
 bool apply_end_lease(struct apply *apply, struct worker *worker);
 int apply_rest(struct apply *apply) MUST_USE;
+/* Visits the workers with a lease in an order that is the same on all members,
+ * the oldest lease first. `after` is NULL for the first. */
+struct worker *apply_next_leased(const struct registry *registry,
+                                 const struct worker *after);
 
 /* Returns the worker of the command if the command's lease is valid, and adds
  * it to the result. */

@@ -113,6 +113,30 @@ static struct worker *find_evictable(const struct registry *registry)
     return oldest;
 }
 
+/* Workers that attached in one entry have the same lease. */
+static bool is_leased_before(const struct worker *a, const struct worker *b)
+{
+    return a->lease != b->lease ? a->lease < b->lease
+                                : bytes_compare(a->name, b->name) < 0;
+}
+
+struct worker *apply_next_leased(const struct registry *registry,
+                                 const struct worker *after)
+{
+    struct worker *next = NULL;
+    struct worker *worker;
+    size_t position = 0;
+
+    while ((worker = map_next(&registry->workers, &position)) != NULL) {
+        if (worker->lease != 0 &&
+            (after == NULL || is_leased_before(after, worker)) &&
+            (next == NULL || is_leased_before(worker, next))) {
+            next = worker;
+        }
+    }
+    return next;
+}
+
 /* Returns whether many departed workers are remembered. Each deployment may
  * bring new names, so since version 4 only the latest stay, and the marked
  * ones. */

@@ -15,25 +15,9 @@
 #include "registry/lost_states.h"
 #include "registry/options.h"
 #include "registry/outbox.h"
+#include "registry/records.h"
 #include "registry/sleeping.h"
 #include "registry/tables.h"
-
-/* Returns the worker with the oldest lease, so that all members use the same
- * order. */
-static struct worker *find_leased(const struct registry *registry)
-{
-    struct worker *first = NULL;
-    struct worker *worker;
-    size_t position = 0;
-
-    while ((worker = map_next(&registry->workers, &position)) != NULL) {
-        if (worker->lease != 0 &&
-            (first == NULL || worker->lease < first->lease)) {
-            first = worker;
-        }
-    }
-    return first;
-}
 
 /* The remaining replica may have other timers than the alarm says. Since
  * version 6 the leader reads them (node/backups/alarms.c); before, the sandbox
@@ -117,15 +101,20 @@ int apply_recover_loaded(struct apply *apply, bool is_lost, uint64_t epoch)
     return rv;
 }
 
-/* Gives the sandboxes to the remaining member. */
+/* Gives the sandboxes to the remaining member. They go by id, so that those
+ * that wake are queued in the same order on all members. */
 static int adopt_all(struct apply *apply)
 {
-    const struct map *sandboxes = &apply->machine->registry.sandboxes;
-    struct sandbox *sandbox;
-    size_t position = 0;
+    const struct registry *registry = &apply->machine->registry;
+    const struct sandbox *next =
+        records_from(registry, RECORDS_ALL, bytes_of(NULL, 0));
     int rv = 0;
 
-    while (rv == 0 && (sandbox = map_next(sandboxes, &position)) != NULL) {
+    while (rv == 0 && next != NULL) {
+        struct sandbox *sandbox = registry_sandbox(registry, next->id);
+
+        ensure(sandbox != NULL);
+        next = records_after(registry, RECORDS_ALL, sandbox->id);
         rv = adopt(apply, sandbox,
                    apply_recover_replica_set(apply, sandbox->id));
         if (rv == 0 && apply_has_version(apply, COMMAND_VERSION_5) &&
@@ -170,7 +159,7 @@ int apply_recover(struct apply *apply)
         return ERR_LIMIT;
     }
     at_once.work = &work;
-    while ((worker = find_leased(&machine->registry)) != NULL) {
+    while ((worker = apply_next_leased(&machine->registry, NULL)) != NULL) {
         ensure(apply_end_lease(&at_once, worker));
     }
     apply_recover_ephemeral_locks(apply);

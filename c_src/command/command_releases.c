@@ -433,25 +433,12 @@ bool apply_releases_allow_merge(const struct apply *apply)
     return true;
 }
 
-/* In the order of the leases, which is the same on all members. */
 static void add_offered_apps(struct registry *registry)
 {
-    for (uint64_t last = 0;;) {
-        const struct worker *next = NULL;
-        const struct worker *worker;
-        size_t position = 0;
+    const struct worker *worker = NULL;
 
-        while ((worker = map_next(&registry->workers, &position)) != NULL) {
-            if (worker->lease > last &&
-                (next == NULL || worker->lease < next->lease)) {
-                next = worker;
-            }
-        }
-        if (next == NULL) {
-            return;
-        }
-        add_apps(registry, next->releases);
-        last = next->lease;
+    while ((worker = apply_next_leased(registry, worker)) != NULL) {
+        add_apps(registry, worker->releases);
     }
 }
 
