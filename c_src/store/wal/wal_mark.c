@@ -91,6 +91,7 @@ static int parse(const char *text, uint64_t *ret_newest)
 
 int wal_mark_get(int dir_fd, uint64_t *ret_newest)
 {
+    static const char zeros[MARK_SIZE];
     char text[MARK_SIZE + 1] = {0}; /* one more byte, to check the end */
     int fd = openat(dir_fd, WAL_MARK_NAME, O_RDONLY | O_CLOEXEC);
     ssize_t size;
@@ -105,8 +106,9 @@ int wal_mark_get(int dir_fd, uint64_t *ret_newest)
     if (size < 0) {
         return ERR_IO;
     }
-    if (size == 0) {
-        return ERR_NOT_FOUND; /* a crash before the first line was written */
+    /* A crash before the first line was flushed. The size may be on disk. */
+    if (size <= MARK_SIZE && memcmp(text, zeros, MARK_SIZE) == 0) {
+        return ERR_NOT_FOUND;
     }
     return size == MARK_SIZE ? parse(text, ret_newest) : ERR_MALFORMED;
 }

@@ -96,6 +96,25 @@ static void a_directory_without_a_log_is_only_good_at_first(void **state)
     assert_int_equal(marked(fixture), 1);
 }
 
+/* A power cut in the first start can leave the size without the text. */
+static void a_first_mark_of_zeros_is_written_again(void **state)
+{
+    struct fixture *fixture = *state;
+    char path[128];
+
+    write_mark(fixture, "");
+    (void)snprintf(path, sizeof(path), "%s/log", fixture->dir);
+    assert_int_equal(truncate(path, sizeof("newest 0000000000000001")), 0);
+    assert_ok(fixture_open(fixture));
+    assert_int_equal(marked(fixture), 1);
+    fixture_close(fixture);
+
+    write_mark(fixture, "");
+    assert_int_equal(truncate(path, sizeof("newest 0000000000000001")), 0);
+    fixture->is_begun = true;
+    assert_refused(fixture, "is missing");
+}
+
 static void a_mark_that_is_missing_or_not_one_is_damage(void **state)
 {
     static const char *const bad[] = {
@@ -181,6 +200,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(missing_last_files_are_damage),
         TEST(a_directory_without_a_log_is_only_good_at_first),
+        TEST(a_first_mark_of_zeros_is_written_again),
         TEST(a_mark_that_is_missing_or_not_one_is_damage),
         TEST(a_mark_may_be_one_file_behind),
         TEST(a_mark_of_another_time_is_damage),
