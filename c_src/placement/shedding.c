@@ -315,7 +315,7 @@ static int heaviest_first(const void *left, const void *right)
     const struct shedding_offer *b = right;
 
     return a->weight != b->weight ? u64_compare(b->weight, a->weight)
-                                  : u64_compare(a->id, b->id);
+                                  : u64_compare(a->position, b->position);
 }
 
 void shedding_choose(struct shedding *round, size_t source,
@@ -339,6 +339,7 @@ void shedding_choose(struct shedding *round, size_t source,
     for (size_t i = 0; i < count; i++) {
         offers[i].weight = load_on(from, &offers[i], HEAT_CPU) +
                            load_on(from, &offers[i], HEAT_MEMORY);
+        offers[i].position = i;
         explained += offers[i].weight;
     }
     qsort(offers, count, sizeof(*offers), heaviest_first);

@@ -35,6 +35,7 @@ struct shedding_offer {
     uint32_t memory;
     bool may_move;
     uint32_t weight; /* internal: its load at the source */
+    size_t position; /* internal: breaks ties, since an id may be an address */
 };
 
 /* One round. The workers are updated with each chosen move. */

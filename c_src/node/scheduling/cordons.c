@@ -157,9 +157,13 @@ static uint64_t kind_of(const struct registry *registry,
                               sandbox->id)
             : NULL;
     uint64_t need = (uint64_t)sandbox->need.cpu << 32 | sandbox->need.memory;
+    uint64_t kind = mix(module, need, sandbox->options);
 
-    return mix(module + need, (uintptr_t)sandbox->worker + (uintptr_t)release,
-               sandbox->options);
+    if (sandbox->worker != NULL) {
+        kind = mix(kind, 1, sandbox->worker->name);
+    }
+    return release != NULL ? mix(kind, 2, bytes_of(release, sizeof(*release)))
+                           : kind;
 }
 
 /* Returns whether the pass is over. */
