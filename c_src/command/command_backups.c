@@ -212,6 +212,23 @@ int apply_import_begin(struct apply *apply)
     return 0;
 }
 
+/* A sandbox that was started provisionally before the restore may leave a
+ * conflict copy of its own meanwhile. */
+static uint64_t count_imported_copies(const struct apply *apply)
+{
+    const struct registry *registry = &apply->machine->registry;
+    uint64_t count = 0;
+
+    if (!apply_has_version(apply, COMMAND_VERSION_9)) {
+        return registry->copy_count;
+    }
+    LIST_FOREACH (link, &registry->copies) {
+        count += LIST_ENTRY(link, struct copy, link)->number <
+                 apply->machine->backups.since;
+    }
+    return count;
+}
+
 /* Nothing runs yet, so this may look at all sandboxes in one step. */
 static bool is_complete(const struct apply *apply)
 {
@@ -227,7 +244,7 @@ static bool is_complete(const struct apply *apply)
     }
     return registry->sandboxes.count + evicted_count(registry) ==
                apply->command->backup.sandboxes &&
-           registry->copy_count == apply->command->backup.copies;
+           count_imported_copies(apply) == apply->command->backup.copies;
 }
 
 int apply_import_end(struct apply *apply)

@@ -231,6 +231,23 @@ static void copies_keep_their_numbers(void **state)
     assert_ok(end(f, RUN, 0, 1));
 }
 
+/* A provisional sandbox leaves one when it meets the restored record. */
+static void a_new_copy_does_not_block_the_restore(void **state)
+{
+    struct fixture *f = *state;
+
+    for (uint32_t version = COMMAND_VERSION_5; version <= COMMAND_VERSION_9;
+         version++) {
+        assert_ok(step(f, (struct command){.type = COMMAND_RAISE,
+                                           .cluster.version = version}));
+    }
+    assert_ok(begin(f, RUN, "one"));
+    import(f, RUN, record_of("a", BACKUP_FAILED));
+    assert_ok(step(f, keep_of("a", 0)));
+    assert_err(end(f, RUN, 1, 1), ERR_NOT_FOUND);
+    assert_ok(end(f, RUN, 1, 0));
+}
+
 static void a_restored_cluster_never_merges_with_its_ancestor(void **state)
 {
     struct fixture *f = *state;
@@ -404,6 +421,7 @@ int main(void)
         TEST(nothing_runs_before_the_restore_is_complete),
         TEST(sandboxes_of_another_backup_do_not_count),
         TEST(copies_keep_their_numbers),
+        TEST(a_new_copy_does_not_block_the_restore),
         TEST(the_latest_repositories_are_kept),
         TEST(a_restored_cluster_never_merges_with_its_ancestor),
         TEST(a_stopped_cluster_grants_nothing),
