@@ -66,6 +66,7 @@ static struct bytes finish_call(const char *function)
 {
     struct caller *caller = operator_caller();
     size_t attempts = backup.is_final ? FINAL_ATTEMPTS : ORDINARY_ATTEMPTS;
+    bool is_removed;
 
     etf_put_nil(&arguments);
     for (; !backup.has_failed; world_pass(50)) {
@@ -83,10 +84,11 @@ static struct bytes finish_call(const char *function)
                              caller_got(caller, "{error,unsupported}"))) {
         backup.has_failed = true;
     }
+    /* Even a stopped cluster removes the ephemeral locks that expire. */
+    is_removed = caller_got(caller, "{error,not_found}") &&
+                 (!backup.is_final || world.shape.ephemeral > 0);
     if (backup.has_failed ? backup.is_final
-                          : caller_got(caller, "{error,") &&
-                                (backup.is_final ||
-                                 !caller_got(caller, "{error,not_found}"))) {
+                          : caller_got(caller, "{error,") && !is_removed) {
         world_fail("backup", "%s answers %s", function, caller->text.data);
     }
     return backup.has_failed ? bytes_of(NULL, 0) : buf_bytes(&caller->answer);
@@ -340,6 +342,7 @@ static void replace_cluster(void)
 {
     char text[TEXT_SIZE];
 
+    upgrade_finish();
     world.is_private = true;
     world.is_restoring = true;
     (void)snprintf(text, sizeof(text),
@@ -362,6 +365,9 @@ void backups_restore_final(void)
 {
     char text[TEXT_SIZE];
 
+    if (world.is_recovered) {
+        return; /* a lost state would make the backup partial */
+    }
     world.is_spared = true;
     faults_repair(NULL);
     backup.is_final = true;

@@ -253,13 +253,19 @@ bool caller_is_unclear(const struct caller *caller)
 
 bool caller_lacks_disks(const struct caller *caller)
 {
-    (void)caller;
-    return false;
+    return world.has_disk_faults && (caller_got(caller, "{error,no_space}") ||
+                                     caller_got(caller, "{error,io}") ||
+                                     caller_got(caller, "{error,corrupt}"));
 }
 
 void caller_require(const struct caller *caller, bool is_expected)
 {
-    if (!is_expected && !caller_is_unclear(caller)) {
+    const bool follows_recovery = caller_got(caller, "{error,{recovering,") ||
+                                  caller_got(caller, "{error,state_lost}");
+
+    if (!is_expected && !caller_is_unclear(caller) &&
+        !caller_lacks_disks(caller) &&
+        !(follows_recovery && world.is_recovered)) {
         world_fail("unexpected answer", "%s gets %s for %s", caller->host->name,
                    caller->text.data, caller->function);
     }

@@ -17,7 +17,7 @@ doubles() {
 }
 known() {
     { nm -u "$1"/libquorate_{shell,core}.a && nm -D -u "$lmdb"; } | awk '{ sub(/@.*/, ""); print $2 }'
-    grep -o '[a-z_]*(' "$here/system/system.h" | tr -d '('
+    grep -h -o '[a-z_]*(' "$here"/system/*.h | tr -d '('
 }
 
 idle=$(comm -23 <(doubles "$1") <(known "$1" | sort -u))

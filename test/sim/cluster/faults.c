@@ -69,8 +69,10 @@ static void blackout(struct host *member, uint32_t ms)
 
 static void stop(struct host *member, uint32_t ms)
 {
-    member->pause_ms = ms * (1 + choose(3));
-    member_sigterm(member);
+    if (!world.is_fragile) {
+        member->pause_ms = ms * (1 + choose(3));
+        member_sigterm(member);
+    }
 }
 
 static void stop_all(struct host *member, uint32_t ms)
@@ -86,8 +88,10 @@ static void stop_all(struct host *member, uint32_t ms)
 /* The Erlang node of an embedded member crashes. */
 static void orphan(struct host *member, uint32_t ms)
 {
-    member->pause_ms = ms;
-    supervisor_input(member->node, bytes_of(NULL, 0));
+    if (!world.is_fragile) {
+        member->pause_ms = ms;
+        supervisor_input(member->node, bytes_of(NULL, 0));
+    }
 }
 
 static void freeze(struct host *member, uint32_t ms)
@@ -125,6 +129,30 @@ static void slow_disks(struct host *member, uint32_t ms)
             disk_slow_down(host->disk, ms, 20 + choose(280));
         }
     }
+}
+
+/* In a third of the cases most disks fill at once. */
+static void fill_disks(struct host *member, uint32_t ms)
+{
+    const bool hits_most = choose(3) == 0;
+
+    FOREACH_MEMBER_HOST (host) {
+        if (host == member || (hits_most && choose(10) < 7)) {
+            disk_fill(host->disk, 3 * ms);
+        }
+    }
+}
+
+static void fail_writes(struct host *member, uint32_t ms)
+{
+    member->pause_ms = choose(ms);
+    disk_fail(member->disk, ms, DISK_WRITES_FAIL);
+}
+
+static void fail_flushes(struct host *member, uint32_t ms)
+{
+    member->pause_ms = choose(ms);
+    disk_fail(member->disk, ms, DISK_FLUSHES_FAIL);
 }
 
 /* --- Workers -------------------------------------------------------------- */

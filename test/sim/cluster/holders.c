@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  * What the callers do. They are as careless as the promise allows: holders
  * renew at the last moment or too late, fall silent, and keep writing until
- * they are refused. Others wait for each lock, and take it at once. */
+ * they are refused. Others wait for each lock, in its queue or as standbys that
+ * take it at once. */
 #include "base/ensure.h"
 #include "etf/term.h"
 #include "etf/writer.h"
@@ -13,7 +14,9 @@
 
 enum {
     FINISH_MS = 30000,
-    FILLING_MS = 5000, /* after that, most ids are hardly used any more */
+    RECOVERY_MS = 62000, /* without locks */
+    FILLING_MS = 5000,   /* after that, most ids are hardly used any more */
+    ROUNDING_MS = 5,
     ARGUMENTS_SIZE_MAX = 1024 * 1024,
 };
 
@@ -28,9 +31,11 @@ struct holder {
     uint64_t next_ms; /* of its next call */
     size_t id;
     uint32_t ttl_ms;
-    uint64_t epoch;   /* of its lock; 0: it has none */
-    uint64_t granted; /* the beginning of that acquisition */
-    uint64_t awaited; /* the epoch of another holder */
+    uint32_t wait_ms;  /* of its last acquisition */
+    bool is_ephemeral; /* its lock */
+    uint64_t epoch;    /* of its lock; 0: it has none */
+    uint64_t granted;  /* the beginning of that acquisition */
+    uint64_t awaited;  /* the epoch of another holder */
     uint64_t seq;
     uint64_t renew_ms;
     bool is_last_renewal; /* then it falls silent */
@@ -61,23 +66,23 @@ static void require(const struct holder *holder, bool is_expected)
 
 /* --- With a lock ---------------------------------------------------------- */
 
-static void take_promise(struct holder *holder)
+static void take_promise(struct holder *holder, uint64_t waited_ms)
 {
-    uint32_t ttl_ms = holder->ttl_ms;
+    const uint32_t ttl_ms = holder->ttl_ms;
 
     promises_add(holder->id, holder->epoch,
-                 holder->sent_ms +
-                     (uint64_t)ttl_ms * PPM / holder->caller->host->rate_ppm);
-    holder->renew_ms =
-        holder->sent_ms + (chance(60) ? draw(ttl_ms * 3 / 4)
-                                      : draw_between(ttl_ms, ttl_ms * 9 / 8));
+                 holder->sent_ms + (waited_ms + ttl_ms) * PPM /
+                                       holder->caller->host->rate_ppm);
+    holder->renew_ms = holder->sent_ms + waited_ms +
+                       (chance(60) ? draw(ttl_ms * 3 / 4)
+                                   : draw_between(ttl_ms, ttl_ms * 9 / 8));
 }
 
 static void renewed(struct holder *holder)
 {
     if (got(holder, "ok")) {
         tally(TALLY_OF_RENEWALS);
-        take_promise(holder);
+        take_promise(holder, 0);
         holder->epoch = holder->is_last_renewal ? 0 : holder->epoch;
     } else if (got(holder, "{error,expired}")) {
         holder->epoch = 0;
@@ -92,6 +97,11 @@ static void written(struct holder *holder)
                    got(holder, "{error,{stale_epoch,") ||
                    got(holder, "{error,not_found}");
 
+    if (holder->is_ephemeral) {
+        require(holder, is_over || got(holder, "{error,{badarg,ephemeral}}"));
+        history_end(holder->access, ACCESS_REFUSED);
+        return;
+    }
     require(holder, got(holder, "{ok,") || is_over ||
                         got(holder, "{error,{stale_version,"));
     history_end(holder->access,
@@ -170,8 +180,22 @@ static void act_as_holder(struct holder *holder)
 
 /* --- Without a lock ------------------------------------------------------- */
 
+/* A member's clock may be 1 % fast, and each member on the way may round. */
+static void require_whole_wait(const struct holder *holder)
+{
+    const uint64_t waited_ms = world.now_ms - holder->sent_ms;
+
+    if (waited_ms + waited_ms / 50 + ROUNDING_MS < holder->wait_ms) {
+        world_fail("waiter refused early",
+                   "%s gets `locked` for '%s' after %" PRIu64 " of %u ms",
+                   holder->caller->host->name, id_name(holder->id), waited_ms,
+                   holder->wait_ms);
+    }
+}
+
 static void acquired(struct holder *holder)
 {
+    const struct bytes grant = term_at(buf_bytes(&holder->caller->answer), 1);
     uint64_t epoch = caller_number(holder->caller, "epoch=>");
 
     if (got(holder, "{ok,")) {
@@ -180,12 +204,20 @@ static void acquired(struct holder *holder)
         holder->granted = holder->access->begin;
         holder->seq = 0;
         holder->access->epoch = epoch;
-        holder->access->found = values_number(
-            term_get(term_at(buf_bytes(&holder->caller->answer), 1), "state"));
-        take_promise(holder);
+        holder->access->found = values_number(term_get(grant, "state"));
+        holder->is_ephemeral = term_is(term_get(grant, "ephemeral"), "true");
+        if (holder->is_ephemeral) {
+            /* It shows that the id has no state, and fences nobody. */
+            holder->access->kind = ACCESS_READ;
+            tally(TALLY_OF_EPHEMERAL_GRANTS);
+        }
+        take_promise(holder, term_get_u64(grant, "waited"));
+    } else if (got(holder, "{error,{locked,")) {
+        require_whole_wait(holder);
+        holder->awaited = holder->wait_ms == 0 ? epoch : 0;
     } else {
-        require(holder, got(holder, "{error,{locked,"));
-        holder->awaited = epoch;
+        require(holder,
+                world.shape.upgrades && got(holder, "{error,unsupported}"));
     }
     history_end(holder->access,
                 got(holder, "{ok,") ? ACCESS_DONE : ACCESS_UNKNOWN);
@@ -194,14 +226,27 @@ static void acquired(struct holder *holder)
 static void acquire(struct holder *holder)
 {
     char rf[NAME_SIZE] = "";
+    char wait[NAME_SIZE] = "";
+    /* The last calls must succeed, also while the version is held. */
+    const bool is_plain = world.is_calm && world.shape.upgrades;
+    const bool is_ephemeral = !is_plain && chance(world.shape.ephemeral);
 
     if (world.shape.rf != 0) {
         (void)snprintf(rf, sizeof(rf), ", rf => %u", world.shape.rf);
     }
+    holder->wait_ms =
+        !is_plain && chance(world.shape.waits) ? draw_between(100, 6000) : 0;
+    if (holder->wait_ms > 0) {
+        (void)snprintf(wait, sizeof(wait), ", wait => %u", holder->wait_ms);
+    }
     holder->ttl_ms = chance(70) ? 1000 : draw_between(1000, 4000);
     holder->access = history_begin(ACCESS_ACQUIRE, holder->id);
-    ask(holder, acquired, "quorum_manager:acquire_lock",
-        "[\"%s\", #{ttl => %u%s}]", id_name(holder->id), holder->ttl_ms, rf);
+    caller_ask(holder->caller,
+               begin_call(holder, acquired) +
+                   (chance(90) ? holder->wait_ms : 0),
+               "quorum_manager:acquire_lock", "[\"%s\", #{ttl => %u%s%s%s}]",
+               id_name(holder->id), holder->ttl_ms, rf, wait,
+               is_ephemeral ? ", ephemeral => true" : "");
 }
 
 static void awaited(struct holder *holder)
@@ -255,12 +300,15 @@ static void write_unowned(struct holder *holder)
 }
 
 /* The promises of an interrupted seal could block reads, so no lock may expire
- * before its epoch is in the version of the state. */
+ * before its epoch is in the version of the state. It does if the disks refuse
+ * the seal, or it could stay held indefinitely (node/locks/expiry.c). */
 static void was_read(struct holder *holder)
 {
     const struct bytes answer = buf_bytes(&holder->caller->answer);
+    const uint64_t refusals = world.outcome->tallies[TALLY_OF_FULL_DISKS] +
+                              world.outcome->tallies[TALLY_OF_DISK_ERRORS];
 
-    if (got(holder, "{ok,") &&
+    if (got(holder, "{ok,") && refusals == 0 &&
         term_u64(term_at(term_at(answer, 2), 0)) < holder->expired) {
         world_fail("expiry without a seal",
                    "epoch %" PRIu64 " of '%s' has expired without its seal",
@@ -367,7 +415,8 @@ void holders_begin(void)
 static bool repeat_until_done(struct holder *holder, size_t id,
                               void (*call)(struct holder *holder))
 {
-    const uint64_t until_ms = world.now_ms + FINISH_MS;
+    const uint64_t until_ms =
+        world.now_ms + FINISH_MS + (world.is_recovered ? RECOVERY_MS : 0);
 
     while (world.now_ms < until_ms) {
         while (holder->on_answer != NULL) {
@@ -379,10 +428,14 @@ static bool repeat_until_done(struct holder *holder, size_t id,
         while (holder->on_answer != NULL) {
             world_tick();
         }
-        if (holder->access->outcome == ACCESS_DONE) {
+        if (holder->access->outcome == ACCESS_DONE ||
+            (call == read_state && got(holder, "{error,state_lost}"))) {
             return true;
         }
-        world_pass(100);
+        if (got(holder, "{error,state_lost}")) {
+            remedies_attend(id);
+        }
+        world_pass(got(holder, "{error,{recovering,") ? 2000 : 100);
     }
     return false;
 }

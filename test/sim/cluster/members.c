@@ -12,7 +12,12 @@
 #include <signal.h>
 #include <stdarg.h>
 
-enum { EXIT_STILL_NEEDED = 75, TRIAL_AFTER_MS = 5000 };
+enum {
+    EXIT_DISK_FAILED = 74,
+    EXIT_STILL_NEEDED = 75,
+    RESTART_MS = 500,
+    TRIAL_AFTER_MS = 5000
+};
 
 /* --- Settings ------------------------------------------------------------- */
 
@@ -98,6 +103,33 @@ static void turn(void *arg)
     member_turn((struct node *)arg);
 }
 
+static void close_member(struct host *host)
+{
+    struct host *const current = world.current;
+
+    world.current = host;
+    member_close(host->node);
+    world.current = current;
+    disk_release(host->disk);
+    host->node = NULL;
+    host->has_ended = false;
+    host->frozen_until_ms = 0;
+}
+
+static void refuse_start(struct host *host, const struct buf *error)
+{
+    const bool has_failed = disk_take_failure(host->disk);
+
+    trace("%s doesn't start: %.*s", host->name, (int)error->size, error->data);
+    if (!has_failed && !host->may_refuse) {
+        world_fail("refused start", "%s doesn't start: %.*s", host->name,
+                   (int)error->size, (const char *)error->data);
+    }
+    host->has_refused = !has_failed;
+    close_member(host);
+    host->start_ms = world.now_ms + RESTART_MS;
+}
+
 static void start(struct host *host)
 {
     struct buf error;
@@ -112,28 +144,20 @@ static void start(struct host *host)
     host->start_ms = world.now_ms;
     host->settings.quarantine_trial_after_ms = TRIAL_AFTER_MS;
     host->dark_until_ms = 0;
-    if (rv != 0 || (host->node = member_new(&host->settings)) == NULL ||
-        member_open(host->node, turn, &error) != 0) {
-        world_fail("refused start", "%s doesn't start: %.*s", host->name,
-                   (int)error.size, (const char *)error.data);
+    (void)disk_take_failure(host->disk);
+    upgrade_start_member(host);
+    ensure(rv == 0);
+    host->node = member_new(&host->settings);
+    ensure(host->node != NULL);
+    if (member_open(host->node, turn, &error) != 0) {
+        refuse_start(host, &error);
+        buf_close(&error);
+        return;
     }
     buf_close(&error);
     host->member_id = host->node->self->id;
     host->is_initial = membership_descriptor(host->node)->voter_count > 0;
     oracle_started(host);
-}
-
-static void close_member(struct host *host)
-{
-    struct host *const current = world.current;
-
-    world.current = host;
-    member_close(host->node);
-    world.current = current;
-    disk_release(host->disk);
-    host->node = NULL;
-    host->has_ended = false;
-    host->frozen_until_ms = 0;
 }
 
 static void end(struct host *host)
@@ -142,7 +166,9 @@ static void end(struct host *host)
     const bool rejoins = !has_crashed && host->node->begins_anew;
 
     host->exit_code = has_crashed ? -1 : host->node->exit_code;
-    if (!has_crashed) {
+    if (host->exit_code == EXIT_DISK_FAILED && disk_take_failure(host->disk)) {
+        trace("%s exits after an error of its disk", host->name);
+    } else if (!has_crashed) {
         trace("%s exits with %d", host->name, host->exit_code);
         if (!host->node->is_leaving && !rejoins) {
             world_fail("exit", "%s exits with %d, although nobody stops it",
@@ -186,6 +212,10 @@ void member_wipe(struct host *host)
     disk_wipe(host->disk);
     host->member_id = 0;
     host->is_initial = false;
+    host->is_damaged = false;
+    host->has_lost_writes = false;
+    host->may_refuse = false;
+    host->has_refused = false;
 }
 
 void member_put_in_service(struct host *host)
@@ -224,6 +254,7 @@ void members_end(void)
         if (host->node != NULL) {
             close_member(host);
         }
+        disk_close(host->disk);
     }
 }
 

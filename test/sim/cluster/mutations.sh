@@ -71,6 +71,7 @@ try() {
 # --- Locks: the seeds have a fixed list of three members, and many holders for few ids ---
 
 pins='is_automatic=0 members=3 ids=3 holders=8 pause_ms=200 election_ms=200 rf=0 padding=0'
+pins+=' workers=0 upgrades=0 recover=0 waits=0 ephemeral=0'
 overlap='broken promise'
 wrong_state='lost write|write after the fence|not linearizable'
 
@@ -122,6 +123,14 @@ try no_epoch_between_holders "$wrong_state" command/command_locks.c \
 try repeated_call_gets_a_new_epoch "$wrong_state" node/locks/taking.c '.request = request->id,' ''
 try expiry_leaves_the_seal 'expiry without a seal' node/locks/expiry.c 'expired->is_sealed' true
 
+pins=${pins/waits=0 ephemeral=0/waits=90 ephemeral=30}
+try caller_ignores_the_queue 'waiter overtaken' node/locks/taking.c \
+    ' || queues_have_earlier(node, request)' ''
+try waited_is_too_long "$overlap" node/locks/queues.c \
+    'request->deadline.key + ROUNDING_MS' 'request->deadline.key - 100'
+try wait_ends_early 'waiter refused early' node/locks/queues.c \
+    'request->deadline.key + request->api.wait_ms,' 'request->deadline.key + request->api.wait_ms / 2,'
+
 # --- Past bugs: the seeds draw everything ---
 
 pins=
@@ -136,4 +145,44 @@ try promise_blocks_a_repair "$unhealed" node/states/repair/catch_up.c \
     'refuses_repair(done->record, check->wanted)' false
 try lag_told_before_the_log 'gate passes too early' node/states/repair/catch_up.c \
     $'if (node->is_ready) {\n        lags_tell(node);' 'if (true) { lags_tell(node);'
+try removal_misses_an_ended_link 'signal|assert' node/membership/directory.c \
+    'own = links_pointing_to(node, member)' 'own = links_find(node, member->name)' \
+    node/membership/directory.c 'ensure(links_pointing_to(node, member) == NULL);' ''
+try leaver_ignores_a_crashed_node 'leaver takes a state along' node/shutdown.c \
+    '!member_stays(member) &&' '!member->is_up && (member->flags & MEMBER_STOPPING) == 0 &&'
+
+# Each pin below only selects seeds that have the feature.
+pins='workers=3'
+unserved="$unhealed|unsettled|lease"
+try later_attach_is_lost "$unserved" node/workers/agents.c \
+    'agent->attach_clock <= worker->renewed_clock' true
+try keepalive_cancels_an_attach "$unserved" node/workers/agent_input.c \
+    'agent->clock = clock;' 'agent->clock = agent->attach_clock = clock;'
+try early_seal_outlives_its_term "$unserved" node/workers/early_seals.c \
+    'seal->term == consensus_term(node) &&' ''
+
+pins='power_cut=30'
+try torn_journal_counts_as_damage 'refused start' store/state/state_wal.c \
+    '!state_log_end_covers(journal->in_table,' 'true || !state_log_end_covers(journal->in_table,'
+pins='fail_writes=10 fill_disks=10'
+try refused_write_seems_stored "$unhealed|gate" store/state/state_recent.c 'item->is_refused' false
+try refused_write_is_not_repaired "$unhealed|gate" node/states/repair/catch_up.c \
+    '    watch_refusals(node);' ''
+pins='evicts=1 fill_disks=10'
+try entries_keep_failing health store/state/entry_db.c \
+    'clock_now_ms() - db->trouble_ms >= TROUBLE_MS' false
+pins='old_files=10 is_automatic=1 replace_after_ms=2000'
+try outdated_member_is_left_out 'stuck operator' node/membership/voters.c \
+    'outdated_invite(node, &entry);' ''
+pins='heals_majority=1'
+try refused_seal_waits 'no progress' state/table.c 'operation->refused != 0 &&' 'false &&'
+
+pins='recover=1 is_automatic=1 voters=3 members=5'
+try standby_deletes_its_old_files 'old files deleted' node/states/set_aside.c \
+    '(!is_own && !folder->was_alone)' false
+try leases_end_in_any_order 'different machines' command/command_leases.c \
+    'bytes_compare(a->name, b->name) < 0;
+}
+
+struct worker *apply_next_leased' 'false; } struct worker *apply_next_leased'
 exit "$failed"

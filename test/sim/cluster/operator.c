@@ -44,12 +44,13 @@ struct caller *operator_ask(struct host *member, const char *function,
     return caller;
 }
 
-/* Precedes each repetition, and so limits all waiting. */
-static void pause_for(const char *what)
+void operator_pause(const char *what)
 {
     if (world.now_ms > world.formed_ms + world.shape.duration_ms + HEALING_MS) {
         world_fail("stuck operator", "%s waits in vain for %s; last answer: %s",
-                   plan_kind_name(assigned->kind), what, own.text.data);
+                   assigned != NULL ? plan_kind_name(assigned->kind)
+                                    : "healing",
+                   what, own.text.data);
     }
     world_pass(PAUSE_MS);
 }
@@ -86,7 +87,7 @@ static const struct membership *settled_membership(void)
 static const struct membership *await_membership(void)
 {
     while (settled_membership() == NULL) {
-        pause_for("a leader");
+        operator_pause("a leader");
     }
     return settled_membership();
 }
@@ -118,7 +119,7 @@ static bool is_within_minority(const struct host *host)
              world.shape.rf != 2));
 }
 
-static bool may_discard(const struct host *host)
+bool operator_may_discard(const struct host *host)
 {
     return is_within_minority(host) && are_replicas_complete() &&
            is_within_minority(host);
@@ -151,7 +152,7 @@ static void stop(struct host *host)
         if (world.now_ms >= host->frozen_until_ms) {
             member_sigterm(host);
         }
-        pause_for("an exit");
+        operator_pause("an exit");
     }
 }
 
@@ -163,17 +164,17 @@ static void retire(struct host *host)
 
     stop(host);
     until_ms = world.shape.is_automatic ? world.now_ms + GATE_MS : NEVER;
-    while (!may_discard(host) || is_voter(host->member_id)) {
+    while (!operator_may_discard(host) || is_voter(host->member_id)) {
         if (world.now_ms > until_ms) {
             member_put_in_service(host);
             return;
         }
-        pause_for("complete replicas");
+        operator_pause("complete replicas");
     }
     discard(host);
 }
 
-static void add_voter(struct host *host)
+void operator_add_voter(struct host *host)
 {
     char text[TEXT_SIZE];
 
@@ -182,7 +183,7 @@ static void add_voter(struct host *host)
                    host->name);
     while (!is_voter(host->member_id)) {
         (void)operator_ask(NULL, "quorum_manager:add_member", text);
-        pause_for("the addition");
+        operator_pause("the addition");
     }
     tally(TALLY_OF_ADDITIONS);
 }
@@ -198,7 +199,7 @@ static bool remove_voter(const struct host *host, uint64_t id)
             return false;
         }
         (void)operator_ask(NULL, "quorum_manager:remove_member", text);
-        pause_for("the removal");
+        operator_pause("the removal");
     }
     tally(TALLY_OF_REMOVALS);
     return true;
@@ -212,7 +213,7 @@ static void add_member(struct host *host)
         (void)operator_start_new_member();
     } else if (await_membership()->voter_count < MEMBERSHIP_VOTERS_MAX &&
                (host = operator_start_new_member()) != NULL) {
-        add_voter(host);
+        operator_add_voter(host);
     }
 }
 
@@ -236,20 +237,63 @@ static void replace_member(struct host *host)
 }
 
 /* The member starts again under its name, on an empty disk. */
-static void lose_disk(struct host *host)
+static void replace_disk(struct host *host)
 {
-    uint64_t id;
+    const uint64_t id = host->member_id;
 
-    if (!may_discard(host)) {
-        return;
-    }
-    id = host->member_id;
     member_crash(host, assigned->ms);
     discard(host);
     if (!world.shape.is_automatic) {
         (void)remove_voter(host, id);
-        add_voter(host);
+        operator_add_voter(host);
     }
+}
+
+static void lose_disk(struct host *host)
+{
+    if (operator_may_discard(host)) {
+        replace_disk(host);
+    }
+}
+
+void operator_repair(struct host *host)
+{
+    while (!host->is_damaged && !host->has_refused &&
+           (host->node == NULL || !host->node->is_ready ||
+            !are_replicas_complete())) {
+        operator_pause("a member that has gone back");
+    }
+    if (host->is_damaged || host->has_refused) {
+        replace_disk(host);
+    }
+    host->may_refuse = false;
+}
+
+static void old_files(struct host *host)
+{
+    damage_member(host, false, assigned->ms);
+}
+
+static void flip_bit(struct host *host)
+{
+    damage_member(host, true, assigned->ms);
+}
+
+static void hold(struct host *host)
+{
+    upgrade_hold(host);
+}
+
+static void release(struct host *host)
+{
+    (void)host;
+    upgrade_finish();
+}
+
+static void recover(struct host *host)
+{
+    (void)host;
+    recovery_lose_majority();
 }
 
 static void transfer(struct host *host)

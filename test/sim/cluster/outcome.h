@@ -9,6 +9,8 @@
  * lines that were executed say nothing about combinations. */
 #define TALLY_TABLE(X)                                             \
     X(GRANTS, "locks granted")                                     \
+    X(EPHEMERAL_GRANTS, "ephemeral locks granted")                 \
+    X(TURNS, "locks granted in front of a waiter")                 \
     X(RENEWALS, "renewals")                                        \
     X(EXPIRIES, "expiries")                                        \
     X(WRITES, "writes")                                            \
@@ -31,6 +33,13 @@
     X(KILLS, "hung workers killed")                                \
     X(BACKUPS, "ordinary backups")                                 \
     X(RESTORES, "restores")                                        \
+    X(RECOVERIES, "recoveries")                                    \
+    X(KEPT_FILES, "standbys that joined a recovered cluster")      \
+    X(HOLDS, "upgrades with a held version")                       \
+    X(FULL_DISKS, "writes refused by full disks")                  \
+    X(DISK_ERRORS, "failed writes and flushes")                    \
+    X(FLIPS, "flipped bits")                                       \
+    X(OLD_COPIES, "starts on old files")                           \
     X(CRASHES, "crashes")                                          \
     X(LOST_SECTORS, "sectors lost in power cuts")                  \
     X(EXITS, "graceful exits")                                     \

@@ -31,6 +31,15 @@ static const char *const moments[] = {"now",      "takeover", "move", "joint",
 static const char *const targets[] = {"any",       "leader", "leaver",
                                       "successor", "newest", NULL};
 
+#define ONCE(name, one_in, tenths) {FAULT_##name, one_in, tenths},
+static const struct {
+    enum fault_kind kind;
+    uint32_t one_in;
+    uint32_t tenths;
+} once[] = {ONCE_TABLE(ONCE)};
+
+enum { ONCE_COUNT = sizeof(once) / sizeof(once[0]) };
+
 const char *plan_kind_name(enum fault_kind kind)
 {
     return kinds[kind];
@@ -90,7 +99,9 @@ static void draw_weights(struct rng *rng, uint32_t weights[FAULT_KINDS])
     for (int i = 0; i < FAULT_KINDS; i++) {
         weights[i] = usual_weights[i] * (has_all ? 1 : one_of(rng, "0 0 1 3"));
     }
-    weights[FAULT_restore] = below(rng, 4) == 0;
+    for (size_t i = 0; i < ONCE_COUNT; i++) {
+        weights[once[i].kind] = below(rng, once[i].one_in) == 0;
+    }
 }
 
 static enum fault_kind
@@ -123,10 +134,13 @@ static void draw_faults(struct plan *plan, struct rng *rng,
 {
     const uint32_t interval_ms = one_of(rng, "300 600 1200 2400");
     const uint32_t duration_ms = plan->shape.duration_ms;
-    bool restores = weights[FAULT_restore] > 0;
+    bool is_due[ONCE_COUNT];
     uint32_t total = 0;
 
-    weights[FAULT_restore] = 0;
+    for (size_t i = 0; i < ONCE_COUNT; i++) {
+        is_due[i] = weights[once[i].kind] > 0;
+        weights[once[i].kind] = 0;
+    }
     for (int i = 0; i < FAULT_KINDS; i++) {
         total += weights[i];
     }
@@ -140,9 +154,13 @@ static void draw_faults(struct plan *plan, struct rng *rng,
         fault->ms = 20 + below(rng, one_of(rng, "1000 1000 3000"));
         fault->seed = below(rng, 1000);
         aim(rng, fault);
-        if (restores && at_ms >= duration_ms / 2) {
-            *fault = (struct fault){.at_ms = at_ms, .kind = FAULT_restore};
-            restores = false;
+        for (size_t i = 0; i < ONCE_COUNT; i++) {
+            if (is_due[i] && at_ms >= duration_ms / 10 * once[i].tenths) {
+                fault->kind = once[i].kind;
+                fault->moment = MOMENT_NOW;
+                is_due[i] = false;
+                break;
+            }
         }
     }
 }

@@ -43,7 +43,10 @@
     X(mishaps, "0 2 10")  /* percent of their starts and moves */             \
     X(deploys, "0 0 1 2") /* 2: each release has a new schema */              \
     X(quarantines, "0 0 1")                                                   \
+    X(upgrades, "0 0 0 1") /* from the previous cluster version */            \
     X(holders, "1 2 3 4 8")                                                   \
+    X(waits, "0 0 30 90")      /* percent of their acquisitions */            \
+    X(ephemeral, "0 0 30 90")  /* the same */                                 \
     X(pause_ms, "200 400 800") /* the longest between a holder's calls */     \
     X(duration_ms, "20000 30000 50000") /* of the faults */                   \
     X(heals_majority, "0 0 1")          /* first, and must then make progress */
@@ -76,20 +79,32 @@ struct shape {
     X(stall_output, 8)   \
     X(break_link, 10)    \
     X(slow_disks, 6)     \
+    X(fill_disks, 4)     \
+    X(fail_writes, 3)    \
+    X(fail_flushes, 3)   \
     X(step_down, 6)      \
     X(freeze_caller, 6)  \
     X(crash_worker, 6)   \
     X(stop_worker, 8)    \
     X(freeze_worker, 6)  \
     X(isolate_worker, 8)
-#define TASK_TABLE(X)    \
-    X(add_member, 2)     \
-    X(remove_member, 2)  \
-    X(replace_member, 4) \
-    X(lose_disk, 6)      \
-    X(transfer, 2)       \
-    X(backup, 3)         \
-    X(restore, 0) /* at most once, in every fourth seed */
+#define TASK_TABLE(X)                                          \
+    X(add_member, 2)                                           \
+    X(remove_member, 2)                                        \
+    X(replace_member, 4)                                       \
+    X(lose_disk, 6)                                            \
+    X(transfer, 2)                                             \
+    X(backup, 3)                                               \
+    X(old_files, 2)                                            \
+    X(flip_bit, 2)                                             \
+    X(hold, 0) /* these happen at most once: see ONCE_TABLE */ \
+    X(recover, 0)                                              \
+    X(release, 0)                                              \
+    X(restore, 0)
+/* Each row has a name, in which share of the seeds it happens, and after how
+ * many tenths of the faults. */
+#define ONCE_TABLE(X) \
+    X(hold, 1, 2) X(recover, 6, 4) X(restore, 5, 5) X(release, 1, 7)
 
 enum fault_kind {
 #define KIND(name, weight) FAULT_##name,

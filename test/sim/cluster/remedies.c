@@ -3,7 +3,9 @@
  * applies the remedies that the manual gives for what waits for a person. None
  * of these calls repairs a replica. */
 #include "node/consensus/consensus.h"
+#include "node/membership/membership.h"
 #include "registry/conflict_copies.h"
+#include "registry/kept_states.h"
 #include "registry/releases.h"
 #include "sim/cluster/values.h"
 
@@ -49,6 +51,16 @@ static void end_deployments(void)
     }
 }
 
+/* Only the recovered member knows the old cluster. Once it has left, a worker
+ * that has missed it is refused, and its log asks for a restart. */
+static bool has_missed_recovery(const struct host *host)
+{
+    const struct host *leader = members_settled_leader();
+
+    return world.is_recovered && leader != NULL &&
+           !membership_continues(leader->node, worker_cluster(host));
+}
+
 static void open_worker(struct host *host)
 {
     const struct worker *worker =
@@ -56,7 +68,8 @@ static void open_worker(struct host *host)
 
     if (worker != NULL && worker->standing != WORKER_OPEN) {
         ask("quorate:uncordon", "[%s]", host->name);
-    } else if (worker_release_number(host) != worker_wanted_release(host)) {
+    } else if (worker_release_number(host) != worker_wanted_release(host) ||
+               has_missed_recovery(host)) {
         worker_sigterm(host, 0);
     }
 }
@@ -75,17 +88,36 @@ static bool has_copy(struct bytes id)
 }
 
 /* A backoff takes up to five minutes, and a quarantine longer. */
-static void attend(size_t id)
+void remedies_attend(size_t id)
 {
     const struct bytes key = bytes_of_string(id_name(id));
     const struct sandbox *record = registry_sandbox(registry(), key);
 
+    if (record != NULL && kept_is_adopted(record)) {
+        return; /* its next user supplies what is missing */
+    }
     if (record != NULL && (record->status == SANDBOX_FAILED ||
                            (record->status == SANDBOX_UNPLACED &&
                             (record->failures > 0 || record->is_troubled)))) {
         ask("quorate:retry_sandbox", "[\"%s\"]", id_name(id));
     } else if (has_copy(key) && (record == NULL || !record->is_restoring)) {
         ask("conflict_resolver:discard_copies", "[\"%s\"]", id_name(id));
+    }
+}
+
+/* docs/operations/recovery.md: "Lost evicted sandboxes". */
+static void adopt_states(void)
+{
+    ask("quorum_manager:accept_lost_sandboxes", "[]");
+    for (size_t id = 0; id < id_count(); id++) {
+        const struct bytes key = bytes_of_string(id_name(id));
+        const struct sandbox *record = registry_sandbox(registry(), key);
+
+        if (record != NULL && kept_is_adopted(record)) {
+            (void)(id_is_sandbox(id) ? users_try(id) : holders_try(id));
+        } else if (kept_state(registry(), key) != NULL) {
+            ask("quorum_manager:adopt_states", "[[\"%s\"]]", id_name(id));
+        }
     }
 }
 
@@ -114,13 +146,17 @@ static void provide_successor(void)
 
 void remedies_apply(void)
 {
+    upgrade_finish();
     provide_successor();
     end_deployments();
     FOREACH_WORKER_HOST(host)
     {
         open_worker(host);
     }
-    for (size_t id = world.shape.ids; id < id_count(); id++) {
-        attend(id);
+    for (size_t id = 0; id < id_count(); id++) {
+        remedies_attend(id);
+    }
+    if (world.is_recovered && registry()->evicted != NULL) {
+        adopt_states();
     }
 }

@@ -54,6 +54,7 @@ static void heal_majority(void)
 static void heal_all(void)
 {
     faults_repair(NULL);
+    upgrade_finish();
     healing_await();
     for (size_t id = 0; id < id_count(); id++) {
         const char *answer =
@@ -106,5 +107,6 @@ void run_plan(const struct plan *plan, enum shown shown,
     }
     heal_all();
     history_check();
+    recovery_check_files();
     close_all(descriptors);
 }

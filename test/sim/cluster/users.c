@@ -5,6 +5,7 @@
 #include "base/ensure.h"
 #include "etf/term.h"
 #include "node/consensus/consensus.h"
+#include "node/workers/internal.h"
 #include "sim/cluster/oracle/oracle.h"
 #include "sim/cluster/values.h"
 
@@ -27,13 +28,13 @@ struct user {
 };
 
 /* In the arguments, $ stands for a sandbox's id, and & for a worker's name. */
-struct request {
+struct order {
     uint32_t weight;
     const char *function;
     const char *arguments;
 };
 
-static const struct request on_sandboxes[] = {
+static const struct order on_sandboxes[] = {
     {12, "quorate:wake", "[$]"},
     {10, "quorate:sleep", "[$]"},
     {8, "quorate:move_sandbox", "[$, &]"},
@@ -70,7 +71,7 @@ static const struct request on_sandboxes[] = {
     {0, NULL, NULL},
 };
 
-static const struct request on_releases[] = {
+static const struct order on_releases[] = {
     {5, "deployment:start",
      "[shop, #{canary => 50, min_healthy_time => 1000, drop_writes => true}]"},
     {3, "deployment:start",
@@ -111,7 +112,7 @@ static void answered(struct user *user)
     user->is_done = caller_got(caller, "{ok,");
 }
 
-static void send_any(struct user *user, const struct request *requests)
+static void send_any(struct user *user, const struct order *requests)
 {
     char text[TEXT_SIZE];
     uint32_t choice = 0;
@@ -157,12 +158,11 @@ static const char *options_of(size_t id)
     return demands[draw(world.shape.zones > 0 ? 5 : 2)];
 }
 
-static void ensure_sandbox(struct user *user)
+static void start_with(struct user *user, const char *function)
 {
     const uint32_t rf = world.shape.rf != 0 ? world.shape.rf : 3;
 
-    caller_ask(call(user, answered), caller_patience(),
-               "quorate:ensure_sandbox",
+    caller_ask(call(user, answered), caller_patience(), function,
                "[\"%s\", #{start => {%s, start_link, [#{birth => %" PRIu64
                "}]}}, #{checkpoint => #{}, rf => %u, %s}]",
                id_name(user->id),
@@ -170,12 +170,18 @@ static void ensure_sandbox(struct user *user)
                history_next_moment(), rf, options_of(user->id));
 }
 
+static void ensure_sandbox(struct user *user)
+{
+    start_with(user, "quorate:ensure_sandbox");
+}
+
 /* --- Calls that enter the history ----------------------------------------- */
 
 static void was_read(struct user *user)
 {
     history_end_read(user->access, &user->caller);
-    user->is_done = user->access->outcome == ACCESS_DONE;
+    user->is_done = user->access->outcome == ACCESS_DONE ||
+                    caller_got(&user->caller, "{error,state_lost}");
 }
 
 static void read_state(struct user *user)
@@ -201,12 +207,12 @@ static void removed(struct user *user)
 
 /* --- Steps ---------------------------------------------------------------- */
 
-/* Returns a member without a majority while a worker has no lease. */
+/* Returns a member that has refused a worker, since it has no majority. */
 static struct host *find_lonely_member(void)
 {
     FOREACH_MEMBER_HOST (host) {
         if (host->node != NULL && !consensus_has_quorum(host->node) &&
-            workers_seek_lease()) {
+            host->node->workers->stray_count > 0) {
             return host;
         }
     }
@@ -223,10 +229,10 @@ static void act(struct user *user)
     user->id =
         world.shape.ids +
         draw(is_filling || chance(30) ? world.shape.sandboxes : IDS_BUSY + 1);
-    if (lonely != NULL && chance(30)) {
+    if (lonely != NULL && chance(70)) {
         user->id = world.shape.ids + AVAILABLE_LATE;
         user->caller.member = lonely;
-        ensure_sandbox(user);
+        start_with(user, "quorate:create_sandbox"); /* provisionally */
     } else if (choice < (is_filling ? 70U : 25U) &&
                user->id != world.shape.ids + AVAILABLE_LATE) {
         ensure_sandbox(user);
@@ -297,6 +303,9 @@ static bool repeat_until_done(struct user *user, size_t id, user_fn *send)
         }
         if (user->is_done) {
             return true;
+        }
+        if (world.is_recovered) {
+            remedies_attend(id);
         }
         world_pass(100);
     }

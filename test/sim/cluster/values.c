@@ -105,13 +105,16 @@ uint64_t values_number(struct bytes state)
     return number;
 }
 
-struct bytes values_opaque(struct bytes binary)
+static struct bytes without_version(struct bytes bytes)
 {
-    const struct bytes bytes = term_binary(binary);
-
     return bytes.size > 0 && bytes.data[0] == EXTERNAL_VERSION
                ? bytes_of(bytes.data + 1, bytes.size - 1)
                : bytes;
+}
+
+struct bytes values_opaque(struct bytes binary)
+{
+    return without_version(term_binary(binary));
 }
 
 /* --- Chains: erl/state/README.md has the format --------------------------- */
@@ -136,8 +139,10 @@ static void put_record(struct buf *out, const struct record *record)
     size_t state_size;
 
     buf_init(&content, CONTENT_SIZE_MAX);
-    etf_put_version(&content);
-    values_put(&content, record->number);
+    if (record->number != 0) {
+        etf_put_version(&content);
+        values_put(&content, record->number);
+    }
     state_size = content.size;
     if (record->timer_ms != 0) {
         struct term_map timers;
@@ -193,7 +198,7 @@ size_t values_read(struct bytes value, struct record *chain, size_t max)
             .epoch = each->version.epoch,
             .seq = each->version.seq,
             .number = values_number(
-                bytes_of(each->body.data + 1, each->state_size - 1)),
+                without_version(bytes_of(each->body.data, each->state_size))),
             .timer_ms = each->timer_count > 0 ? each->timer_ms : 0,
             .deployment = each->deployment,
             .schema = each->schema};

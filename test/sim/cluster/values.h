@@ -24,7 +24,7 @@ enum { AVAILABLE_LATE = 6 };
 struct record {
     uint64_t epoch;
     uint64_t seq;
-    uint64_t number;
+    uint64_t number;   /* 0: it has no state */
     uint64_t timer_ms; /* Unix time; 0: none */
     uint64_t deployment;
     uint32_t schema;

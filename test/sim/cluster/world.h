@@ -9,6 +9,9 @@
  *   faults.c    what goes wrong
  *   operator.c  changes of the members, as the manual describes them
  *   backups.c   backups, and the restore of a final one into a new cluster
+ *   damage.c    files that go back in time, and flipped bits
+ *   recovery.c  the loss of the majority, and `quorate recover`
+ *   upgrade.c   a rolling upgrade with a held cluster version
  *   remedies.c  what the operator does after the faults
  *   callers.c   nodes that send calls as gen_server:call does
  *   holders.c   their locks and states
@@ -83,13 +86,17 @@ struct host {
     struct disk *disk;
     struct settings settings;
     struct node *node;
-    uint64_t member_id; /* of the member on its disk; 0: the disk is empty */
-    bool is_in_service; /* its member is started whenever it doesn't run */
-    bool is_initial;    /* its disk is that of an initial voter */
-    bool has_ended;     /* the member has stopped its loop */
-    int exit_code;      /* the last one; -1: it crashed */
-    uint32_t pause_ms;  /* between its next end and its start */
-    uint64_t start_ms;  /* of its last or next start */
+    uint64_t member_id;   /* of the member on its disk; 0: the disk is empty */
+    bool is_in_service;   /* its member is started whenever it doesn't run */
+    bool is_initial;      /* its disk is that of an initial voter */
+    bool is_damaged;      /* its disk has to be replaced */
+    bool has_lost_writes; /* its disk has refused one */
+    bool may_refuse;      /* to start, since its files were changed */
+    bool has_refused;
+    bool has_ended;    /* the member has stopped its loop */
+    int exit_code;     /* the last one; -1: it crashed */
+    uint32_t pause_ms; /* between its next end and its start */
+    uint64_t start_ms; /* of its last or next start */
 };
 
 #define FOREACH_MEMBER_HOST(each)                                            \
@@ -110,7 +117,10 @@ struct world {
     bool is_calm;    /* callers and sandboxes begin nothing new */
     bool is_private; /* only the operator reaches the members */
     bool is_restoring;
-    bool is_spared; /* the faults of the plan are dropped */
+    bool is_recovered;
+    bool has_disk_faults; /* so far */
+    bool is_fragile;      /* a member is damaged, so none is stopped */
+    bool is_spared;       /* the faults of the plan are dropped */
     struct host hosts[HOSTS];
     struct host observer; /* the oracle, when it runs code of the product */
     struct host *current; /* whose code runs */
@@ -185,7 +195,7 @@ bool faults_are_over(void);
  * be NULL. */
 void faults_repair(struct host *victim);
 
-/* --- operator.c, backups.c, remedies.c ------------------------------------ */
+/* --- operator.c, and its larger tasks ------------------------------------- */
 
 void operator_begin(void);
 struct caller *operator_caller(void);
@@ -201,7 +211,27 @@ struct caller *operator_ask(struct host *member, const char *function,
 struct host *operator_start_new_member(void);
 void backups_take_ordinary(void);
 void backups_restore_final(void);
+/* Precedes each repetition, and so limits all waiting. */
+void operator_pause(const char *what);
+/* Returns whether the gate passes, and the loss of this disk is a minority. */
+bool operator_may_discard(const struct host *host);
+void operator_add_voter(struct host *host);
+/* Waits until a damaged member is well again, or replaces its disk. */
+void operator_repair(struct host *host);
+
+void damage_member(struct host *host, bool flips, uint32_t down_ms);
+void recovery_lose_majority(void);
+void recovery_check_files(void);
+
+void upgrade_start_member(const struct host *host);
+uint32_t upgrade_expected_version(void);
+void upgrade_check_version(const struct node *node);
+void upgrade_hold(struct host *host);
+void upgrade_finish(void);
+
 void remedies_apply(void);
+/* Accepts the loss of this state, or ends its sandbox's backoff. */
+void remedies_attend(size_t id);
 
 /* --- callers.c ------------------------------------------------------------ */
 
@@ -238,7 +268,7 @@ bool caller_got(const struct caller *caller, const char *beginning);
 bool caller_is_unclear(const struct caller *caller);
 /* Returns whether the answer is an error of disks, and a fault explains it. */
 bool caller_lacks_disks(const struct caller *caller);
-/* Fails unless the answer is expected, or unclear. */
+/* Fails unless the answer is expected or unclear, or a fault explains it. */
 void caller_require(const struct caller *caller, bool is_expected);
 /* Returns the number behind this text in the answer; 0: there is none. */
 uint64_t caller_number(const struct caller *caller, const char *text);
@@ -257,12 +287,12 @@ const char *users_try(size_t id);
 void workers_begin(void);
 void workers_step(void); /* starts those that are due */
 void workers_end(void);
-bool workers_seek_lease(void);
 void worker_crash(struct host *host, uint32_t down_ms);
 void worker_sigterm(struct host *host, uint32_t down_ms);
 void worker_repair(struct host *host);
 /* Returns how often it has started; 0: it doesn't run. */
 uint32_t worker_run(const struct host *host);
+uint64_t worker_cluster(const struct host *host); /* 0: it knows none */
 uint32_t worker_release_number(const struct host *host);
 /* Returns the release that it would start with now. */
 uint32_t worker_wanted_release(const struct host *host);

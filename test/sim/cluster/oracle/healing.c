@@ -130,7 +130,7 @@ const char *healing_find_missing_voter(void)
             return "a voter is gone";
         }
     }
-    if (leader->node->machine.version < COMMAND_VERSION_MAX) {
+    if (leader->node->machine.version < upgrade_expected_version()) {
         return "the cluster version hasn't risen";
     }
     return now->voter_count < fewest_voters() ? "there are too few voters"

@@ -6,6 +6,7 @@
 #include "sim/linear.h"
 
 #include <inttypes.h>
+#include <string.h>
 
 enum { ACCESSES_MAX = 32768 };
 
@@ -14,6 +15,12 @@ static size_t access_count;
 static const struct access *latest[IDS_MAX];
 static uint64_t moments;
 static uint64_t restored_moment; /* the last one of a restore */
+
+static struct {
+    uint64_t moment; /* 0: there was no recovery */
+    size_t access_count;
+    bool is_kept[IDS_MAX];
+} recovery;
 
 #define FOREACH_ACCESS(each) \
     for (struct access *each = accesses; each < accesses + access_count; each++)
@@ -48,13 +55,14 @@ uint64_t history_next_moment(void)
 
 void history_check_loss(size_t id)
 {
-    world_fail("lost state", "'%s' is reported as lost", id_name(id));
+    if (recovery.moment == 0 || recovery.is_kept[id]) {
+        world_fail("lost state", "'%s' is reported as lost", id_name(id));
+    }
 }
 
 bool history_may_be_lost(uint64_t number)
 {
-    (void)number;
-    return false;
+    return number <= recovery.access_count;
 }
 
 void history_end_restore(void)
@@ -69,6 +77,11 @@ void history_end(struct access *access, enum access_outcome outcome)
         (world.is_restoring || access->begin <= restored_moment)) {
         outcome = ACCESS_UNKNOWN;
     }
+    /* The answer of a member that was lost since. */
+    if (access->is_start ? access->epoch <= oracle_recovered_epoch()
+                         : history_may_be_lost(access->number)) {
+        outcome = ACCESS_UNKNOWN;
+    }
     access->outcome = outcome;
     access->end = outcome == ACCESS_UNKNOWN ? UINT64_MAX : ++moments;
 }
@@ -81,7 +94,7 @@ void history_end_read(struct access *access, const struct caller *caller)
     if (caller_got(caller, "{error,state_lost}")) {
         history_check_loss(access->id);
     } else {
-        caller_require(caller, is_clear || caller_lacks_disks(caller));
+        caller_require(caller, is_clear);
     }
     access->skips_dropped = true;
     access->found =
@@ -90,11 +103,10 @@ void history_end_read(struct access *access, const struct caller *caller)
 }
 
 void history_add_start(size_t id, uint64_t epoch, uint64_t birth,
-                       uint64_t found, bool replaces)
+                       uint64_t found)
 {
     struct access *access = history_begin(ACCESS_ACQUIRE, id);
 
-    (void)replaces;
     access->is_start = true;
     access->begin = 0;
     access->epoch = epoch;
@@ -230,12 +242,14 @@ static void check_reader(const struct access *reader)
                    "'%s' has %" PRIu64 ", which was refused or never sent",
                    id_name(reader->id), reader->found);
     }
-    if (is_dropped_before(reader->begin, reader, source)) {
+    if (is_dropped_before(reader->begin, reader, source) &&
+        !history_may_be_lost(source->number)) {
         world_fail("dropped write", "'%s' has %" PRIu64 " after its rollback",
                    id_name(reader->id), reader->found);
     }
     if (source != NULL && reader->is_start &&
-        source->granted != reader->granted) {
+        source->granted != reader->granted &&
+        !history_may_be_lost(source->number)) {
         world_fail("deleted state returns",
                    "'%s' was created again, and starts with %" PRIu64,
                    id_name(reader->id), reader->found);
@@ -245,8 +259,8 @@ static void check_reader(const struct access *reader)
     }
 }
 
-/* A write in doubt that nobody has seen is left out, which shortens the search.
- */
+/* To shorten the search, a write that nobody has seen is left out if it is in
+ * doubt, or was checked before a recovery. */
 static void check_linearizable(void)
 {
     static struct linear_call calls[ACCESSES_MAX];
@@ -254,15 +268,17 @@ static void check_linearizable(void)
     size_t count = 0;
     size_t stuck = 0;
 
+    memset(is_seen, 0, sizeof(is_seen));
     FOREACH_ACCESS (each) {
-        is_seen[each->found] = true;
+        is_seen[each->found] |= each->outcome == ACCESS_DONE;
     }
     FOREACH_ACCESS (each) {
-        bool is_write = each->kind == ACCESS_WRITE;
+        const bool is_write = each->kind == ACCESS_WRITE;
+        const bool is_certain = each->outcome == ACCESS_DONE &&
+                                each->number > recovery.access_count;
 
         if (!id_may_be_deleted(each->id) && !id_has_app(each->id) &&
-            !each->is_start &&
-            (each->outcome == ACCESS_DONE || is_seen[each->number])) {
+            !each->is_start && (is_certain || is_seen[each->number])) {
             calls[count++] = (struct linear_call){
                 .kind = is_write ? LINEAR_WRITE : LINEAR_READ,
                 .reg = each->id,
@@ -287,4 +303,54 @@ void history_check(void)
         }
     }
     check_linearizable();
+}
+
+/* --- Recoveries ----------------------------------------------------------- */
+
+static const struct access *
+newest_surviving(const struct command_machine *machine,
+                 struct host *const *survivors, size_t count, size_t id)
+{
+    const struct access *newest = NULL;
+
+    for (size_t i = 0; i < count && !id_may_be_deleted(id); i++) {
+        const uint64_t number = replicas_surviving(machine, survivors[i], id);
+
+        if (number != 0 &&
+            (newest == NULL || is_older(newest, &accesses[number - 1]))) {
+            newest = &accesses[number - 1];
+        }
+    }
+    return newest;
+}
+
+/* guarantees.md: "Writes that had not reached the surviving disks are lost". So
+ * only the other writes still count, and nothing that was read before. An
+ * evicted id may have lost its entry, and be reported as lost. */
+void history_recover(const struct command_machine *machine,
+                     struct host *const *survivors, size_t count)
+{
+    const struct access *newest[IDS_MAX] = {NULL};
+
+    history_check();
+    for (size_t id = 0; id < id_count(); id++) {
+        newest[id] = newest_surviving(machine, survivors, count, id);
+        recovery.is_kept[id] =
+            newest[id] != NULL &&
+            registry_sandbox(&machine->registry,
+                             bytes_of_string(id_name(id))) != NULL;
+    }
+    FOREACH_ACCESS (each) {
+        const struct access *kept = newest[each->id];
+
+        if (each->outcome == ACCESS_DONE &&
+            (each->kind != ACCESS_WRITE || kept == NULL ||
+             (each != kept && !is_older(each, kept)))) {
+            each->outcome = ACCESS_UNKNOWN;
+            each->end = UINT64_MAX;
+        }
+    }
+    recovery.moment = ++moments;
+    recovery.access_count = access_count;
+    world.is_recovered = true;
 }

@@ -4,6 +4,7 @@
  *
  *   watch.c      follows the members, and compares their machines
  *   promises.c   the times that holders of locks were promised
+ *   turns.c      the order in which waiters get a lock
  *   owners.c     the sandboxes that workers run
  *   history.c    the states that callers have seen
  *   replicas.c   the states that the disks have
@@ -11,6 +12,7 @@
 #ifndef QUORATE_TEST_SIM_CLUSTER_ORACLE_ORACLE_H
 #define QUORATE_TEST_SIM_CLUSTER_ORACLE_ORACLE_H
 
+#include "command/command.h"
 #include "sim/cluster/values.h"
 
 /* --- watch.c -------------------------------------------------------------- */
@@ -29,6 +31,9 @@ bool oracle_has_installed(const struct host *host);
 uint64_t oracle_reverted_moment(uint64_t deployment);
 /* Another cluster follows. Returns the greatest epoch so far. */
 uint64_t oracle_end_cluster(void);
+/* The cluster was recovered, and its next epochs are above this one. */
+void oracle_recovered(uint64_t epoch);
+uint64_t oracle_recovered_epoch(void); /* 0: there was no recovery */
 void oracle_compare_machine(struct host *host);
 
 /* --- promises.c ----------------------------------------------------------- */
@@ -42,6 +47,11 @@ void promises_awaited(size_t id, uint64_t epoch);
 /* This member is the first to have applied its last entry. */
 void promises_watch(const struct node *node);
 void promises_end_cluster(void);
+
+/* --- turns.c -------------------------------------------------------------- */
+
+/* The member is about to propose this command. */
+void turns_watch(const struct node *node, const struct command *command);
 
 /* --- owners.c ------------------------------------------------------------- */
 
@@ -91,9 +101,11 @@ struct access *history_begin(enum access_kind kind, size_t id);
 void history_end(struct access *access, enum access_outcome outcome);
 /* Takes the answer of recover_state. */
 void history_end_read(struct access *access, const struct caller *caller);
-/* `replaces`: it starts with a copy, so that a lost state is no error. */
 void history_add_start(size_t id, uint64_t epoch, uint64_t birth,
-                       uint64_t found, bool replaces);
+                       uint64_t found);
+/* Gives up the writes that the disks of these replicas lack, by this log. */
+void history_recover(const struct command_machine *machine,
+                     struct host *const *survivors, size_t count);
 /* Fails unless a recovery explains that the state is reported as lost. */
 void history_check_loss(size_t id);
 /* Returns whether a recovery came after this write. */
@@ -118,6 +130,10 @@ const char *replicas_find_stale(const struct node *node,
                                 const struct host *host, uint64_t moment);
 /* Returns what any member's disk lacks or has too much of, or NULL. */
 const char *replicas_find_fault(const struct node *node);
+/* Returns the number of the write that a disk has, or 0 if its member is not
+ * certainly a replica of the id, by this log. */
+uint64_t replicas_surviving(const struct command_machine *machine,
+                            const struct host *host, size_t id);
 /* Returns a stored timer, or NULL. */
 const char *replicas_find_timer(const struct node *node);
 /* Returns a state that can't do without this member's disk, or NULL. */

@@ -177,6 +177,9 @@ const char *owners_find_open_work(const struct node *node)
             worker->lease != agent_of(host)->lease.id) {
             return "a worker has no lease";
         }
+        if (worker->standing != WORKER_OPEN) {
+            return "a worker is cordoned";
+        }
     }
     for (size_t id = world.shape.ids; id < id_count(); id++) {
         const char *difference = find_difference(

@@ -14,8 +14,9 @@ enum { HOLDINGS_MAX = 4096 };
 struct holding {
     uint64_t epoch;
     uint64_t promised_ms;
-    uint64_t ended_ms; /* 0: not yet */
-    bool is_released;  /* somebody has asked for that */
+    uint64_t ended_ms;      /* 0: not yet */
+    bool is_released;       /* somebody has asked for that */
+    bool is_of_old_cluster; /* a recovery may have lost its seal */
 };
 
 static struct {
@@ -85,7 +86,8 @@ uint64_t promises_last_expired(size_t id)
     for (size_t i = 0; i < locks[id].count; i++) {
         const struct holding *holding = &locks[id].all[i];
 
-        if (holding->ended_ms != 0 && !holding->is_released) {
+        if (holding->ended_ms != 0 && !holding->is_released &&
+            !holding->is_of_old_cluster) {
             epoch = u64_max(epoch, holding->epoch);
         }
     }
@@ -122,6 +124,9 @@ void promises_end_cluster(void)
 {
     for (size_t id = 0; id < IDS_MAX; id++) {
         locks[id].locked = 0;
+        for (size_t i = 0; i < locks[id].count; i++) {
+            locks[id].all[i].is_of_old_cluster = true;
+        }
     }
 }
 
@@ -141,7 +146,7 @@ void promises_watch(const struct node *node)
         if (locked != locks[id].locked && locks[id].locked != 0) {
             end_held(id, locks[id].locked);
         }
-        if (!is_locked && !world.is_restoring) {
+        if (!is_locked && !world.is_restoring && !world.is_recovered) {
             end_locks(id, epoch);
         }
         locks[id].locked = locked;

@@ -31,7 +31,8 @@ struct view {
     struct stored stored[MEMBER_HOSTS][IDS_MAX];
 };
 
-static uint64_t moved_ms[IDS_MAX]; /* when a move was last open in the log */
+static uint64_t known_index[IDS_MAX]; /* since which the log has the id */
+static uint64_t moved_ms[IDS_MAX];    /* when a move was last open in the log */
 
 static const char *say(const char *format, ...) PRINTF_LIKE(1, 2);
 
@@ -177,6 +178,9 @@ void replicas_follow_log(const struct node *node)
              set.next != NULL)) {
             moved_ms[id] = world.now_ms;
         }
+        if (known_index[id] == 0 && find_set(node, id, &set)) {
+            known_index[id] = node->machine.applied_index;
+        }
         if (world.shown == SHOW_STEPS) {
             trace_set(node, id);
         }
@@ -200,12 +204,14 @@ static const struct access *needed_write(const struct node *node, size_t id,
 
 /* The log doesn't say which set has an evicted state, so a member is certainly
  * its replica only if it is in all sets. */
-static bool is_replica(const struct node *node, size_t id, uint64_t member)
+static bool is_replica(const struct registry *registry, size_t id,
+                       uint64_t member)
 {
-    const struct evicted *evicted = node->machine.registry.evicted;
+    const struct evicted *evicted = registry->evicted;
     struct replica_set set;
 
-    if (find_set(node, id, &set)) {
+    if (registry_find_replica_set(registry, bytes_of_string(id_name(id)),
+                                  &set)) {
         return replica_set_has(&set, member);
     }
     for (uint32_t i = 0; evicted != NULL && i < evicted->set_count; i++) {
@@ -215,6 +221,17 @@ static bool is_replica(const struct node *node, size_t id, uint64_t member)
         }
     }
     return true;
+}
+
+uint64_t replicas_surviving(const struct command_machine *machine,
+                            const struct host *host, size_t id)
+{
+    static struct view view; /* no member runs between the calls */
+
+    return known_index[id] != 0 && known_index[id] <= machine->applied_index &&
+                   is_replica(&machine->registry, id, host->member_id)
+               ? stored_at(&view, host, id)->number
+               : 0;
 }
 
 /* --- Rules ---------------------------------------------------------------- */
@@ -227,7 +244,8 @@ static const char *find_stale(struct view *view, const struct node *node,
         const struct stored *stored;
 
         /* A move, like a write, is complete at a majority. */
-        if (write == NULL || !is_replica(node, id, host->member_id) ||
+        if (write == NULL ||
+            !is_replica(&node->machine.registry, id, host->member_id) ||
             (moment != NEVER && moved_ms[id] >= host->start_ms)) {
             continue;
         }
@@ -263,8 +281,10 @@ static const char *find_removed(struct view *view, const struct node *node,
 {
     const struct registry *registry = &node->machine.registry;
 
-    /* guarantees.md: "A member catches up by a snapshot". */
-    if (registry->evicted == NULL && oracle_has_installed(host)) {
+    /* guarantees.md: "A member's disk refuses writes", and "A member catches up
+     * by a snapshot". */
+    if (host->has_lost_writes ||
+        (registry->evicted == NULL && oracle_has_installed(host))) {
         return NULL;
     }
     for (size_t id = 0; id < id_count(); id++) {

@@ -48,6 +48,7 @@ static struct revert {
 static size_t revert_count;
 static uint64_t applied_index;
 static uint64_t applied_epoch;
+static uint64_t recovered_epoch;
 
 uint64_t oracle_applied_index(void)
 {
@@ -82,6 +83,17 @@ static void note_reverts(const struct releases *releases)
                 .deployment = each->number, .moment = history_moment()};
         }
     }
+}
+
+uint64_t oracle_recovered_epoch(void)
+{
+    return recovered_epoch;
+}
+
+void oracle_recovered(uint64_t epoch)
+{
+    recovered_epoch = epoch - 1;
+    (void)oracle_end_cluster();
 }
 
 uint64_t oracle_end_cluster(void)
@@ -159,7 +171,8 @@ void oracle_compare_machine(struct host *host)
 
 static bool awaits_gate(const struct host *leader, const struct host *host)
 {
-    return host->node != NULL && !processes[host_index(host)].has_passed_gate &&
+    return host->node != NULL && !host->is_damaged &&
+           !processes[host_index(host)].has_passed_gate &&
            (host == leader || net_is_linked(leader, host)) &&
            (membership_roles(consensus_membership(leader->node),
                              host->member_id) &
@@ -220,8 +233,9 @@ void oracle_exits(const struct host *host)
     if (node->exit_code != 0 || node->begins_anew || !process->was_stopped ||
         node->lifecycle->shutdown.is_orphan || !member_leaves(node->self) ||
         (node->self->flags & MEMBER_KEEPS_SIZE) != 0 || process->has_company ||
-        (process->asks_for_disk && !process->was_needed) || process->is_last ||
-        node->machine.applied_index < applied_index) {
+        (process->asks_for_disk &&
+         !(process->was_needed && consensus_has_quorum(node))) ||
+        process->is_last || node->machine.applied_index < applied_index) {
         return;
     }
     dependent = replicas_find_dependent(node, host);
@@ -272,6 +286,12 @@ void oracle_watch(struct host *host)
     const struct node *node = host->node;
     const uint64_t index = node->machine.applied_index;
 
+    /* It replays the log from before the recovery, or has no other. */
+    if (world.is_recovered &&
+        command_epoch(&node->machine, index) <= recovered_epoch) {
+        return;
+    }
+    upgrade_check_version(node);
     processes[host_index(host)].was_needed |=
         node->lifecycle->shutdown.remaining > 0;
     careers[host_index(host)].has_lost_state |=

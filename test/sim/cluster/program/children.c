@@ -22,6 +22,7 @@ static struct child {
     struct outcome *outcome;
 } children[CHILDREN_MAX];
 static size_t count;
+static size_t started; /* all so far */
 
 size_t children_count(void)
 {
@@ -49,6 +50,21 @@ static const char *temporary_dir(void)
     return access("/dev/shm", W_OK) == 0 ? "/dev/shm" : "/tmp";
 }
 
+/* Changes the order of later allocations, so that the two runs of a seed differ
+ * if anything depends on addresses. */
+static void shuffle_heap(void)
+{
+    enum { BLOCKS = 4096, SIZES = 1024, STRIDE = 1237 };
+    static void *volatile blocks[BLOCKS];
+
+    for (size_t i = 0; i < BLOCKS; i++) {
+        blocks[i] = malloc(1 + (i * STRIDE + started) % SIZES);
+    }
+    for (size_t i = 0; i < BLOCKS; i += 2) {
+        free(blocks[(i * STRIDE + 2 * started) % BLOCKS]);
+    }
+}
+
 /* All paths are relative, so that no frame depends on the directory's name. */
 static void run_child(const struct child *child, const struct plan *plan,
                       enum shown shown)
@@ -58,6 +74,7 @@ static void run_child(const struct child *child, const struct plan *plan,
 
     (void)setrlimit(RLIMIT_CPU, &limit); /* there may be a lower one */
     ensure(chdir(child->dir) == 0);
+    shuffle_heap();
     run_plan(plan, shown, child->outcome);
     exit(0);
 }
@@ -83,6 +100,7 @@ void children_start(const struct plan *plan, enum shown shown)
         run_child(child, plan, shown);
     }
     count++;
+    started++;
 }
 
 static uint64_t us_of(struct timeval time)

@@ -7,6 +7,7 @@
 #include "base/ensure.h"
 #include "sim/cluster/system/system.h"
 
+#include <errno.h>
 #include <fcntl.h>
 #include <stdarg.h>
 #include <sys/stat.h>
@@ -101,6 +102,33 @@ int fstat(int fd, struct stat *ret_status)
     return rv;
 }
 
+static int fail_with(int error)
+{
+    errno = error;
+    return -1;
+}
+
+static int check_write(struct disk *disk, int fd, off_t end)
+{
+    struct stat status;
+
+    if (disk_is_full(disk) && fstat(fd, &status) == 0 && end > status.st_size) {
+        return disk_check_growth(disk);
+    }
+    return disk_check_call(disk, DISK_WRITES_FAIL);
+}
+
+int fallocate(int fd, int mode, off_t offset, off_t size)
+{
+    struct disk *disk = descriptors[fd].disk;
+    const int error = disk != NULL && disk_is_full(disk)
+                          ? check_write(disk, fd, offset + size)
+                          : 0;
+
+    return error != 0 ? fail_with(error)
+                      : (int)syscall(SYS_fallocate, fd, mode, offset, size);
+}
+
 /* An offset of -1 stands for the file's position, as in pwritev2(2). */
 static ssize_t write_parts(int fd, const struct iovec *parts, int count,
                            off_t offset)
@@ -116,15 +144,20 @@ static ssize_t write_parts(int fd, const struct iovec *parts, int count,
     }
     if (descriptor->disk != NULL) {
         const int whence = descriptor->appends ? SEEK_END : SEEK_CUR;
+        const off_t at = offset < 0 ? lseek(fd, 0, whence) : offset;
+        const int error = check_write(descriptor->disk, fd, at + (off_t)size);
 
+        if (error != 0) {
+            return fail_with(error);
+        }
         number =
-            disk_before_write(descriptor->disk, fd, descriptor->file,
-                              offset < 0 ? lseek(fd, 0, whence) : offset, size);
+            disk_before_write(descriptor->disk, fd, descriptor->file, at, size);
     }
     written = offset < 0 ? syscall(SYS_writev, fd, parts, count)
                          : syscall(SYS_pwritev, fd, parts, count, offset, 0);
-    if (descriptor->disk != NULL && descriptor->is_synchronous) {
-        disk_flush(descriptor->disk, descriptor->file, number);
+    if (descriptor->disk != NULL && descriptor->is_synchronous &&
+        disk_flush(descriptor->disk, descriptor->file, number) != 0) {
+        return fail_with(EIO);
     }
     return written;
 }
@@ -154,10 +187,20 @@ ssize_t write(int fd, const void *data, size_t size)
 /* Flushing a directory counts as a call, at which the member can crash. */
 int fsync(int fd)
 {
+    struct disk *disk = world.current != NULL ? world.current->disk : NULL;
+    struct stat status;
+
     ensure(fd >= 0 && fd < DESCRIPTORS_MAX);
-    if (world.current != NULL && world.current->disk != NULL) {
-        disk_flush(world.current->disk,
-                   descriptors[fd].disk != NULL ? descriptors[fd].file : 0, 0);
+    if (disk == NULL) {
+        return 0;
+    }
+    if (disk_flush(disk,
+                   descriptors[fd].disk != NULL ? descriptors[fd].file : 0,
+                   0) != 0) {
+        return fail_with(EIO);
+    }
+    if (descriptors[fd].disk == NULL && fstat(fd, &status) == 0) {
+        disk_flush_names(disk, status.st_ino);
     }
     return 0;
 }

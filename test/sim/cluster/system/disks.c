@@ -1,13 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Crashes and power cuts at any write or flush. A disk keeps the old content of
  * each sector that was written but not flushed. A crash copies the directory,
- * and a power cut also turns random sectors back in the copy. The member then
- * closes on the original, unheard, and the copy replaces it.
- *
- * Names and sizes of files count as flushed at once. */
+ * and a power cut also turns random sectors, sizes and names back in the copy.
+ * The member then closes on the original, unheard, and the copy replaces it.
+ */
 #include "base/ensure.h"
 #include "base/numbers.h"
-#include "sim/cluster/system/system.h"
+#include "sim/cluster/system/disk.h"
 #include "store/disk_calls.h"
 
 #include <dirent.h>
@@ -20,31 +19,15 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-enum { SECTOR_SIZE = 512, IDLE_CRASH_MS = 300, DEPTH_MAX = 8 };
+enum { IDLE_CRASH_MS = 300, DEPTH_MAX = 8 };
 
-struct sector {
-    ino_t file;
-    ino_t copy; /* of the file, after a crash; 0: it has no name any more */
-    off_t offset;
-    uint64_t write; /* its number */
-    uint8_t before[SECTOR_SIZE];
-};
-
-struct disk {
-    struct host *host;
-    struct rng rng;
-    uint64_t slow_until_ms;
-    uint32_t slow_ms;
-    uint64_t write_count;
-    uint32_t flush_count;
-    struct sector *sectors; /* unflushed; the oldest first */
-    size_t count;
-    size_t room;
-
-    uint32_t calls_left; /* until the planned crash; 0: there is none */
-    uint64_t crash_ms;   /* at the latest; 0: the member hasn't run yet */
-    uint32_t percent;
-    bool has_crashed;
+/* What a copy lacks of the unflushed changes. */
+struct loss {
+    uint32_t percent; /* of the sectors */
+    bool is_by_pages;
+    bool has_old_sizes;
+    bool has_old_names;
+    uint64_t seed;
 };
 
 struct disk *disk_new(struct host *host)
@@ -76,6 +59,8 @@ void disk_slow_down(struct disk *disk, uint32_t for_ms, uint32_t latency_ms)
 void disk_repair(struct disk *disk)
 {
     disk->slow_until_ms = 0;
+    disk->full_until_ms = 0;
+    disk->failing_until_ms = 0;
     disk->calls_left = 0;
 }
 
@@ -95,7 +80,7 @@ uint64_t disk_calls_sample(struct disk_calls_view *view, uint64_t now_ms)
 
 /* --- Copies --------------------------------------------------------------- */
 
-static void join(char path[DISK_PATH_SIZE], const char *dir, const char *name)
+void disk_join(char path[DISK_PATH_SIZE], const char *dir, const char *name)
 {
     ensure(snprintf(path, DISK_PATH_SIZE, "%s/%s", dir, name) < DISK_PATH_SIZE);
 }
@@ -115,65 +100,88 @@ void disk_remove_tree(const char *path)
            errno == ENOENT);
 }
 
-/* Turns sectors back from the newest write to the oldest, so that each ends
- * with a content that it once had. Returns their number. */
-static size_t copy_file(struct disk *disk, const char *from, const char *to,
-                        uint32_t percent)
+static bool is_lost(const struct sector *sector, const struct loss *loss)
 {
-    const int source = open(from, O_RDONLY | O_CLOEXEC);
+    struct rng rng;
+
+    rng_init(&rng, loss->seed + (sector->write << 32) +
+                       (uint64_t)sector->offset /
+                           (loss->is_by_pages ? PAGE_SIZE : SECTOR_SIZE));
+    return rng_below(&rng, 100) < loss->percent;
+}
+
+/* Turns sectors back from the newest write to the oldest, so that each ends
+ * with a content that it once had. */
+static void copy_open_file(struct disk *disk, int source, const char *to,
+                           const struct loss *loss)
+{
     const int copy = open(to, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     struct stat old;
     struct stat new;
-    size_t lost = 0;
+    off_t size = 0;
 
     ensure(fstat(source, &old) == 0 && fstat(copy, &new) == 0);
-    ensure(sendfile(copy, source, NULL, (size_t)old.st_size) == old.st_size);
+    ensure(sendfile(copy, source, &size, (size_t)old.st_size) == old.st_size);
     for (size_t i = disk->count; i-- > 0;) {
         struct sector *sector = &disk->sectors[i];
-        size_t size;
 
         if (sector->file != old.st_ino || sector->offset >= old.st_size) {
             continue;
         }
         sector->copy = new.st_ino;
-        size = size_min(SECTOR_SIZE, (size_t)(old.st_size - sector->offset));
-        if (percent == 100 || rng_below(&disk->rng, 100) < percent) {
-            ensure(pwrite(copy, sector->before, size, sector->offset) > 0);
-            lost++;
+        if (is_lost(sector, loss)) {
+            ensure(pwrite(copy, sector->before,
+                          size_min(SECTOR_SIZE,
+                                   (size_t)(old.st_size - sector->offset)),
+                          sector->offset) > 0);
+            world.outcome->tallies[TALLY_OF_LOST_SECTORS] += loss->seed != 0;
+        }
+        if (loss->has_old_sizes && sector->old_size < size) {
+            size = sector->old_size;
         }
     }
-    ensure(close(source) == 0 && close(copy) == 0);
-    return lost;
+    ensure(size == old.st_size || ftruncate(copy, size) == 0);
+    ensure(close(copy) == 0);
+}
+
+static void copy_file(struct disk *disk, const char *from, const char *to,
+                      const struct loss *loss)
+{
+    const int source = open(from, O_RDONLY | O_CLOEXEC);
+
+    copy_open_file(disk, source, to, loss);
+    ensure(close(source) == 0);
 }
 
 /* In the order of the names, since the file system's order isn't repeatable. */
 /* NOLINTNEXTLINE(misc-no-recursion): as deep as a data directory */
 static void copy_tree(struct disk *disk, const char *from_dir,
-                      const char *to_dir, uint32_t percent)
+                      const char *to_dir, const struct loss *loss)
 {
-    struct dirent **entries;
+    const bool has_old_names =
+        loss->has_old_names && strcmp(from_dir, disk->host->name) == 0;
+    struct dirent **entries = NULL;
     const int count = scandir(from_dir, &entries, NULL, alphasort);
+    char from[DISK_PATH_SIZE];
+    char to[DISK_PATH_SIZE];
 
-    ensure(mkdir(to_dir, 0700) == 0);
-    if (count < 0) {
-        ensure(errno == ENOENT);
-        return;
-    }
+    ensure((count >= 0 || errno == ENOENT) && mkdir(to_dir, 0700) == 0);
     for (int i = 0; i < count; i++) {
-        char from[DISK_PATH_SIZE];
-        char to[DISK_PATH_SIZE];
-
-        join(from, from_dir, entries[i]->d_name);
-        join(to, to_dir, entries[i]->d_name);
-        if (entries[i]->d_type != DT_DIR) {
-            world.outcome->tallies[TALLY_OF_LOST_SECTORS] +=
-                copy_file(disk, from, to, percent);
-        } else if (entries[i]->d_name[0] != '.') {
-            copy_tree(disk, from, to, percent);
+        disk_join(from, from_dir, entries[i]->d_name);
+        disk_join(to, to_dir, entries[i]->d_name);
+        if (entries[i]->d_type != DT_DIR && !has_old_names) {
+            copy_file(disk, from, to, loss);
+        } else if (entries[i]->d_type == DT_DIR &&
+                   entries[i]->d_name[0] != '.') {
+            copy_tree(disk, from, to, loss);
         }
         free(entries[i]);
     }
     free(entries);
+    for (size_t i = 0; has_old_names && i < disk->name_count; i++) {
+        disk_join(to, to_dir, disk->names[i].text);
+        copy_open_file(disk, disk->names[i].fd, to, loss);
+    }
 }
 
 void disk_copy_flushed(struct disk *disk, const char *name, const char *to_dir)
@@ -182,11 +190,38 @@ void disk_copy_flushed(struct disk *disk, const char *name, const char *to_dir)
     char to[DISK_PATH_SIZE];
 
     ensure(world.current == &world.observer && !disk->has_crashed);
-    join(from, disk->host->name, name);
-    join(to, to_dir, name);
+    disk_join(from, disk->host->name, name);
+    disk_join(to, to_dir, name);
     if (access(from, F_OK) == 0) {
-        (void)copy_file(disk, from, to, 100);
+        copy_file(disk, from, to, &(struct loss){.percent = 100});
     }
+}
+
+static void copy_with_loss(struct disk *disk, const char *to_dir,
+                           uint32_t percent)
+{
+    struct host *const current = world.current;
+    const uint64_t bits = rng_next(&disk->rng);
+    const struct loss loss = {.percent = percent,
+                              .is_by_pages = (bits & 1) != 0,
+                              .has_old_sizes = percent > 0 && (bits & 2) != 0,
+                              .has_old_names = percent > 0 && (bits & 4) != 0,
+                              .seed = bits | 1};
+
+    if (percent > 0) {
+        trace("by %s, with %s sizes and %s names",
+              loss.is_by_pages ? "pages" : "sectors",
+              loss.has_old_sizes ? "old" : "new",
+              loss.has_old_names ? "old" : "new");
+    }
+    world.current = &world.observer;
+    copy_tree(disk, disk->host->name, to_dir, &loss);
+    world.current = current;
+}
+
+void disk_copy_all(struct disk *disk, const char *to_dir)
+{
+    copy_with_loss(disk, to_dir, 0);
 }
 
 /* --- Crashes -------------------------------------------------------------- */
@@ -199,7 +234,6 @@ static void path_of_copy(const struct disk *disk, char path[DISK_PATH_SIZE])
 /* If only the process is killed, its writes are still unflushed afterwards. */
 void disk_crash(struct disk *disk, uint32_t percent)
 {
-    struct host *const current = world.current;
     char copy[DISK_PATH_SIZE];
     size_t kept = 0;
 
@@ -210,9 +244,7 @@ void disk_crash(struct disk *disk, uint32_t percent)
         disk->sectors[i].copy = 0;
     }
     path_of_copy(disk, copy);
-    world.current = &world.observer;
-    copy_tree(disk, disk->host->name, copy, percent);
-    world.current = current;
+    copy_with_loss(disk, copy, percent);
     for (size_t i = 0; percent == 0 && i < disk->count; i++) {
         if (disk->sectors[i].copy != 0) {
             disk->sectors[kept] = disk->sectors[i];
@@ -259,6 +291,7 @@ void disk_release(struct disk *disk)
         disk_remove_tree(disk->host->name);
         ensure(rename(copy, disk->host->name) == 0);
         disk->has_crashed = false;
+        names_renew(disk, true);
     }
 }
 
@@ -266,7 +299,13 @@ void disk_wipe(struct disk *disk)
 {
     ensure(!disk->has_crashed);
     disk_remove_tree(disk->host->name);
+    disk_take_as_flushed(disk);
+}
+
+void disk_take_as_flushed(struct disk *disk)
+{
     disk->count = 0;
+    names_renew(disk, true);
 }
 
 /* --- Writes and flushes --------------------------------------------------- */
@@ -296,6 +335,7 @@ uint64_t disk_before_write(struct disk *disk, int fd, ino_t file, off_t offset,
     const size_t count = (lead + size + SECTOR_SIZE - 1) / SECTOR_SIZE;
     const off_t first = offset - (off_t)lead;
     uint8_t *before;
+    ssize_t known;
 
     count_call(disk);
     if (disk->has_crashed || size == 0) {
@@ -303,7 +343,8 @@ uint64_t disk_before_write(struct disk *disk, int fd, ino_t file, off_t offset,
     }
     before = calloc(count, SECTOR_SIZE);
     ensure(before != NULL);
-    ensure(pread(fd, before, count * SECTOR_SIZE, first) >= 0);
+    known = pread(fd, before, count * SECTOR_SIZE, first);
+    ensure(known >= 0);
     disk->write_count++;
     for (size_t i = 0; i < count; i++) {
         struct sector *sector = add_sector(disk);
@@ -311,10 +352,30 @@ uint64_t disk_before_write(struct disk *disk, int fd, ino_t file, off_t offset,
         sector->file = file;
         sector->offset = first + (off_t)(i * SECTOR_SIZE);
         sector->write = disk->write_count;
+        sector->old_size =
+            (size_t)known < lead + size ? first + known : INT64_MAX;
+        sector->is_dropped = false;
         memcpy(sector->before, before + i * SECTOR_SIZE, SECTOR_SIZE);
     }
     free(before);
     return disk->write_count;
+}
+
+/* Returns whether one of the writes up to `last` has its page after all. */
+static bool is_rewritten(const struct disk *disk, size_t at, uint64_t last)
+{
+    const struct sector *dropped = &disk->sectors[at];
+
+    for (size_t i = at + 1; i < disk->count; i++) {
+        const struct sector *later = &disk->sectors[i];
+
+        if (later->file == dropped->file && !later->is_dropped &&
+            later->write <= last &&
+            later->offset / PAGE_SIZE == dropped->offset / PAGE_SIZE) {
+            return true;
+        }
+    }
+    return false;
 }
 
 /* Forgets what the writes up to `last` have replaced in a range of a file. */
@@ -324,10 +385,15 @@ static void forget(struct disk *disk, ino_t file, uint64_t last, off_t from,
     size_t kept = 0;
 
     for (size_t i = 0; i < disk->count && !disk->has_crashed; i++) {
-        const struct sector *sector = &disk->sectors[i];
+        struct sector *sector = &disk->sectors[i];
 
+        if (sector->file == file && sector->write <= last) {
+            sector->old_size = INT64_MAX;
+        }
         if (sector->file != file || sector->write > last ||
-            sector->offset < from || sector->offset > to) {
+            sector->offset < from || sector->offset > to ||
+            (sector->is_dropped && last != NEVER &&
+             !is_rewritten(disk, i, last))) {
             if (kept != i) {
                 disk->sectors[kept] = *sector;
             }
@@ -342,9 +408,20 @@ void disk_forget_file(struct disk *disk, ino_t file)
     forget(disk, file, NEVER, 0, INT64_MAX);
 }
 
+/* As Linux does, it keeps the pages in its cache, but takes them as written. */
+static void drop(struct disk *disk, ino_t file, uint64_t write)
+{
+    for (size_t i = 0; i < disk->count; i++) {
+        struct sector *sector = &disk->sectors[i];
+
+        sector->is_dropped |=
+            sector->file == file && (write == 0 || sector->write == write);
+    }
+}
+
 /* A flush covers only the writes before its beginning, and only once it has
  * returned. */
-void disk_flush(struct disk *disk, ino_t file, uint64_t write)
+int disk_flush(struct disk *disk, ino_t file, uint64_t write)
 {
     const uint64_t last = write != 0 ? write : disk->write_count;
     off_t from = write != 0 ? INT64_MAX : 0;
@@ -358,6 +435,11 @@ void disk_flush(struct disk *disk, ino_t file, uint64_t write)
     }
     threads_sleep_until(disk_due_ms());
     count_call(disk);
+    if (disk_check_call(disk, DISK_FLUSHES_FAIL) != 0) {
+        drop(disk, file, write);
+        return EIO;
+    }
     forget(disk, file, last, from, to);
     disk->flush_count++;
+    return 0;
 }

@@ -491,10 +491,12 @@ size_t peers_link_count(const struct peers *peers)
 }
 
 /* No peer here sends wrong input. A member sends its workers away after a
- * snapshot, and before it exits. */
+ * snapshot and before it exits, and a member whose files have gone back. */
 void peer_cut(struct peer *peer, const char *reason)
 {
-    if (!host_is_worker(peer->host) || strstr(reason, "this member") == NULL) {
+    if (strstr(reason, host_is_worker(peer->host) ? "this member"
+                       : world.is_fragile         ? "its log is older"
+                                                  : "(none)") == NULL) {
         world_fail("needless cut", "%s cuts its link to %s: %s",
                    world.current->name, peer->host->name, reason);
     }

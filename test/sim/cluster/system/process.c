@@ -3,7 +3,9 @@
  * that runs the simulator. Functions named __wrap_NAME are linked in front of
  * the product's own, with the option --wrap. */
 #include "base/ensure.h"
+#include "base/version.h"
 #include "io/host_memory.h"
+#include "node/consensus/consensus.h"
 #include "raft/raft.h"
 #include "sim/cluster/oracle/oracle.h"
 #include "sim/cluster/system/system.h"
@@ -102,9 +104,10 @@ int statfs(const char *path, struct statfs *ret_system)
 int fstatvfs(int fd, struct statvfs *ret_system)
 {
     (void)fd;
-    *ret_system = (struct statvfs){.f_frsize = BLOCK_SIZE,
-                                   .f_blocks = BLOCK_COUNT,
-                                   .f_bavail = BLOCK_COUNT / 2};
+    *ret_system = (struct statvfs){
+        .f_frsize = BLOCK_SIZE,
+        .f_blocks = BLOCK_COUNT,
+        .f_bavail = disk_is_full(world.current->disk) ? 0 : BLOCK_COUNT / 2};
     return 0;
 }
 
@@ -132,6 +135,9 @@ size_t process_descriptor_count(void)
     type __real_##name(__VA_ARGS__); \
     type __wrap_##name(__VA_ARGS__); \
     type __wrap_##name(__VA_ARGS__)
+
+/* Answers contain it, and a seed must not depend on the length of that text. */
+const char version_commit[] = "simulated";
 
 /* --- Limits that have no setting ------------------------------------------ */
 
@@ -169,6 +175,15 @@ WRAP(int, state_db_retire, struct state_db *db, struct bytes id, uint64_t set)
     trace("%s retires '%.*s' before %" PRIu64, world.current->name,
           (int)id.size, id.data, set);
     return __real_state_db_retire(db, id, set);
+}
+
+/* --- Proposals, for the oracle -------------------------------------------- */
+
+WRAP(int, consensus_propose, struct node *node, const struct command *command,
+     proposal_done_fn *done, void *arg)
+{
+    turns_watch(node, command);
+    return __real_consensus_propose(node, command, done, arg);
 }
 
 /* --- Memory --------------------------------------------------------------- */

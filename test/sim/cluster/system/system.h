@@ -10,6 +10,8 @@
  *   watches.c   the processes of embedded workers
  *   calls.c     the calls that write and flush files
  *   disks.c     what a crash or a power cut leaves of those files
+ *   names.c     the same for their names
+ *   failures.c  full disks, and failing writes and flushes
  *   process.c   the log, assertions, memory, limits and facts of the machine */
 #ifndef QUORATE_TEST_SIM_CLUSTER_SYSTEM_SYSTEM_H
 #define QUORATE_TEST_SIM_CLUSTER_SYSTEM_SYSTEM_H
@@ -91,14 +93,34 @@ void disk_release(struct disk *disk);
 void disk_wipe(struct disk *disk);
 /* Copies what is flushed of one file into another directory. */
 void disk_copy_flushed(struct disk *disk, const char *name, const char *to_dir);
+/* Copies the directory as it is now. */
+void disk_copy_all(struct disk *disk, const char *to_dir);
+/* Follows a change of the files while no member runs on them. */
+void disk_take_as_flushed(struct disk *disk);
+void disk_close(struct disk *disk);
 void disk_remove_tree(const char *path);
 
 /* For calls.c. A write returns a number that a later flush can cover. */
 uint64_t disk_before_write(struct disk *disk, int fd, ino_t file, off_t offset,
                            size_t size);
-/* Flushes the whole file, or else only the write with that number. */
-void disk_flush(struct disk *disk, ino_t file, uint64_t write);
+/* Flushes the whole file, or else only the write with that number. Returns 0 or
+ * an errno. */
+int disk_flush(struct disk *disk, ino_t file, uint64_t write);
+void disk_flush_names(struct disk *disk, ino_t dir);
 void disk_forget_file(struct disk *disk, ino_t file);
+
+/* --- failures.c ----------------------------------------------------------- */
+
+enum disk_failure { DISK_WRITES_FAIL, DISK_FLUSHES_FAIL };
+
+void disk_fill(struct disk *disk, uint32_t for_ms);
+void disk_fail(struct disk *disk, uint32_t for_ms, enum disk_failure failure);
+bool disk_is_full(const struct disk *disk); /* which may be NULL */
+/* These return 0, or the errno of a call that fails. */
+int disk_check_growth(struct disk *disk);
+int disk_check_call(struct disk *disk, enum disk_failure call);
+/* Returns whether a call has failed since this was last asked. */
+bool disk_take_failure(struct disk *disk);
 
 /* --- process.c ------------------------------------------------------------ */
 

@@ -7,10 +7,11 @@
 #include "sim/cluster/system/system.h"
 #include "store/thread.h"
 
+#include <semaphore.h>
 #include <stdlib.h>
 #include <ucontext.h>
 
-enum { THREADS_MAX = 64, STACK_SIZE = 512 * 1024 };
+enum { THREADS_MAX = 64, ROUNDS_MAX = 10000, STACK_SIZE = 512 * 1024 };
 
 struct thread {
     struct host *host; /* NULL: the slot is free */
@@ -121,6 +122,22 @@ int pthread_join(pthread_t number, void **ret_result)
         resume(thread);
     }
     thread->host = NULL;
+    return 0;
+}
+
+/* Only `quorate recover` waits like this, and no time passes meanwhile. */
+int sem_wait(sem_t *semaphore)
+{
+    for (size_t rounds = 0; sem_trywait(semaphore) != 0; rounds++) {
+        ensure(rounds < ROUNDS_MAX);
+        for (size_t i = 0; i < used_count; i++) {
+            if (threads[i].host == world.current && !threads[i].has_ended &&
+                (threads[i].awaited == NULL ||
+                 threads[i].timeout_ms != UINT64_MAX)) {
+                resume(&threads[i]);
+            }
+        }
+    }
     return 0;
 }
 

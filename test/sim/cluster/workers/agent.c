@@ -338,17 +338,6 @@ void workers_end(void)
     }
 }
 
-bool workers_seek_lease(void)
-{
-    FOREACH_WORKER_HOST(host)
-    {
-        if (host->peers != NULL && agent_of(host)->lease.id == 0) {
-            return true;
-        }
-    }
-    return false;
-}
-
 void worker_crash(struct host *host, uint32_t down_ms)
 {
     struct agent *agent = agent_of(host);
@@ -390,6 +379,11 @@ void worker_repair(struct host *host)
 uint32_t worker_run(const struct host *host)
 {
     return host->peers != NULL ? agent_of(host)->run : 0;
+}
+
+uint64_t worker_cluster(const struct host *host)
+{
+    return host->peers != NULL ? agent_of(host)->lease.cluster : 0;
 }
 
 uint32_t worker_release_number(const struct host *host)

@@ -143,8 +143,7 @@ static void open_state(struct counter *counter, struct bytes order)
     saving_configure(counter, options);
     life->deployment = term_u64(term_at(deployment, 0));
     history_add_start(counter->row.id, counter->row.epoch, life->birth,
-                      saving_open(counter, term_get(order, "state")),
-                      life->copy != 0);
+                      saving_open(counter, term_get(order, "state")));
     saving_roll_back(counter, term_get(term_at(deployment, 1), "reverted"));
 }
 
@@ -181,6 +180,7 @@ void counter_take_over(struct counter *counter, struct bytes order)
     open_state(counter, order);
     counter->life.seq = 0;
     counter->life.is_saved = false;
+    counter->life.due_ms = world.now_ms;
     report_start(counter);
 }
 

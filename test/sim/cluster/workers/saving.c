@@ -76,7 +76,7 @@ static void written(struct counter *counter)
     struct life *life = &counter->life;
     const bool is_done = caller_got(caller, "{ok,");
 
-    caller_require(caller, is_done || caller_lacks_disks(caller) ||
+    caller_require(caller, is_done ||
                                caller_got(caller, "{error,{stale_epoch,") ||
                                caller_got(caller, "{error,not_found}") ||
                                caller_got(caller, "{error,not_owner}") ||
@@ -116,6 +116,10 @@ static void put_chain(struct buf *out, struct counter *counter)
 
     if (life->chain_length == CHAIN_LENGTH_MAX) {
         compact(life);
+    } else if (life->chain_length == 0 && life->deployment != 0) {
+        /* The base, to which a rollback returns. */
+        life->chain[life->chain_length++] =
+            (struct record){.epoch = counter->row.epoch};
     }
     life->chain[life->chain_length++] =
         (struct record){.epoch = counter->row.epoch,
@@ -179,8 +183,7 @@ static void loaded(struct counter *counter)
     const uint64_t timer_ms = life->timer_ms;
 
     if (!caller_got(caller, "{ok,")) {
-        caller_require(caller, caller_lacks_disks(caller) ||
-                                   caller_got(caller, "{error,not_found}"));
+        caller_require(caller, caller_got(caller, "{error,not_found}"));
         return;
     }
     life->access->found = saving_open(counter, term_at(answer, 1));

@@ -1,0 +1,98 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * A rolling upgrade with a held cluster version, as
+ * docs/operations/upgrading.md describes it. An old member is today's code, but
+ * tells the others that it knows only the previous version
+ * (system/known_version.h). */
+#include "sim/cluster/oracle/oracle.h"
+#include "sim/cluster/system/known_version.h"
+
+#include <string.h>
+
+static enum { ALL_OLD, FIRST_NEW, HELD, RELEASED } stage;
+static const struct host *first;
+static bool is_new[MEMBER_HOSTS];
+
+static bool is_upgrading(void)
+{
+    return world.shape.upgrades && stage != RELEASED;
+}
+
+uint32_t upgrade_known_version(void)
+{
+    return COMMAND_VERSION_MAX - !is_new[host_index(world.current)];
+}
+
+void upgrade_start_member(const struct host *host)
+{
+    is_new[host_index(host)] =
+        !is_upgrading() || stage == HELD || host == first;
+}
+
+uint32_t upgrade_expected_version(void)
+{
+    return COMMAND_VERSION_MAX - is_upgrading();
+}
+
+void upgrade_check_version(const struct node *node)
+{
+    if (is_upgrading() && stage == HELD &&
+        node->machine.version == COMMAND_VERSION_MAX) {
+        world_fail("hold ignored", "the version rises although it is held");
+    }
+}
+
+static bool is_old(const struct host *host)
+{
+    return host->node != NULL && !is_new[host_index(host)];
+}
+
+/* One at a time, but without waiting for a gate, since a crash needs none. */
+static void restart_old_members(void)
+{
+    FOREACH_MEMBER_HOST (host) {
+        if (is_old(host)) {
+            member_crash(host, 0);
+            operator_pause("a restart");
+        }
+    }
+}
+
+/* A member that is the only one raises the version at its start. */
+void upgrade_hold(struct host *host)
+{
+    const struct caller *answer;
+
+    if (!is_upgrading() || stage != ALL_OLD) {
+        return;
+    }
+    first = host;
+    stage = FIRST_NEW;
+    member_crash(host, 0);
+    do {
+        operator_pause("the hold");
+        answer =
+            operator_ask(host, "quorum_manager:hold_cluster_version", "[]");
+    } while (caller_is_unclear(answer) && !faults_are_over());
+    stage = strstr((const char *)answer->text.data, "hold_committed=>true")
+                ? HELD
+                : RELEASED;
+    if (stage == HELD) {
+        tally(TALLY_OF_HOLDS);
+    }
+    restart_old_members();
+}
+
+void upgrade_finish(void)
+{
+    const struct host *leader;
+
+    stage = RELEASED;
+    restart_old_members();
+    leader = members_leader();
+    if (world.shape.upgrades && first != NULL &&
+        (leader == NULL ||
+         leader->node->machine.version < COMMAND_VERSION_MAX)) {
+        (void)operator_ask(NULL, "quorum_manager:release_cluster_version",
+                           "[]");
+    }
+}
