@@ -105,6 +105,7 @@
         {module,      NAME(function), (arity) + 1,  API_##type,             \
          API_##route, RIGHT_##right,  with_options, options},
 
+/* NOLINTNEXTLINE(misc-redundant-expression): most rows have no such bit */
 static const struct api_function functions[] = {API_TABLE(ROW, ROWS, ROWS)};
 
 uint32_t api_since(enum api_type type)

@@ -215,6 +215,16 @@ struct noted {
     uint8_t resolves;
 };
 
+#define AS_TTL(request) \
+    AS_U32_IN(&(request)->ttl_ms, LOCK_TTL_MS_MIN, LOCK_TTL_MS_MAX)
+#define AS_HOLDER(request) \
+    AS_RAW_IN(&(request)->holder, 0, LOCK_HOLDER_SIZE_MAX)
+#define AS_WAIT(request)           \
+    AS_NOTED(&(request)->has_wait, \
+             AS_U32_IN(&(request)->wait_ms, 0, API_WAIT_MS_MAX))
+#define AS_EPHEMERAL(request) \
+    AS_NOTED(&(request)->has_ephemeral, AS_BOOL(&(request)->is_ephemeral))
+
 static int read_options(struct bytes raw, struct api_request *request,
                         struct noted *noted, struct buf *reason)
 {
@@ -228,15 +238,10 @@ static int read_options(struct bytes raw, struct api_request *request,
          AS_NOTED(&request->has_seq, AS_U64_IN(&request->seq, 1, INT64_MAX))},
         {IF(RESOURCES, "resources"), AS_ARGUMENT(arguments_needs)},
         {IF(RF, "rf"), AS_U8_IN(&request->rf, 1, REGISTRY_REPLICAS_MAX)},
-        {IF(LOCK, "ttl"),
-         AS_U32_IN(&request->ttl_ms, LOCK_TTL_MS_MIN, LOCK_TTL_MS_MAX)},
-        {IF(LOCK, "holder"),
-         AS_RAW_IN(&request->holder, 0, LOCK_HOLDER_SIZE_MAX)},
-        {IF(LOCK, "wait"),
-         AS_NOTED(&request->has_wait,
-                  AS_U32_IN(&request->wait_ms, 0, API_WAIT_MS_MAX))},
-        {IF(LOCK, "ephemeral"),
-         AS_NOTED(&request->has_ephemeral, AS_BOOL(&request->is_ephemeral))},
+        {IF(LOCK, "ttl"), AS_TTL(request)},
+        {IF(LOCK, "holder"), AS_HOLDER(request)},
+        {IF(LOCK, "wait"), AS_WAIT(request)},
+        {IF(LOCK, "ephemeral"), AS_EPHEMERAL(request)},
         {IF(MODE, "mode"), AS_WORD(NULL, "strong", "available")},
         {IF(DURABILITY, "durability"), IS_ATOM("majority_disk")},
         {IF(PROFILE, "profile"), AS_CALL(read_profile, request)},
