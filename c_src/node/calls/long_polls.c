@@ -3,7 +3,8 @@
  * They can last an hour, so their number is limited, and they end as soon as
  * nobody expects their answer:
  *
- *   erpc gives up, or its caller exits     it removes its monitor
+ *   erpc gives up, or its caller exits     it removes its monitor, unless it
+ *                                          has no spawn reply yet
  *   the caller of a gen_server call exits  this member monitors that process
  *   the caller's node disconnects          the link goes down
  *   the forwarding member drops the call   it sends `cancel` */

@@ -291,7 +291,10 @@ callers_that_give_up_leave_the_queue(Config) ->
                  || Member <- Members,
                     {Function, Args} <- [{acquire_lock, [Id, #{wait => 3600000}]},
                                          {await_unlock, [Id, Epoch]}]],
-        [{badrpc, timeout} = rpc:call(Member, M, F, A, 20) || {Member, M, F, A} <- Calls],
+        %% OTP tells a member of a timeout only if the member has confirmed the call by then.
+        Requests = [erpc:send_request(Member, M, F, A) || {Member, M, F, A} <- Calls],
+        ?awaitMatch([2, 2, 4], lists:sort(long_polls(Members))),
+        [?assertError({erpc, timeout}, erpc:receive_response(Request, 0)) || Request <- Requests],
         ?awaitMatch([0, 0, 0], long_polls(Members)),
         Callers = [spawn(rpc, call, tuple_to_list(Call)) || Call <- Calls]
             ++ [spawn(gen_server, call, [{quorate, Member}, {M, F, A}, infinity])
