@@ -58,10 +58,12 @@ run(Context, Host, Log, Command) ->
     test_cluster:start_program(Context, lists:concat([Log, Host]), "ip",
                                ["netns", "exec", test_net:ns(net(), Host) | Command]).
 
+%% The hosts share their processes, but a frozen node must wake up, as on a host of its own.
 command(Host, #{work := Work}) when Host =< 3 ->
     [os:getenv("CHAOS_PROGRAM"), "start", "--name", atom_to_list(member(Host)),
      "--cookie-file", filename:join(Work, "cookie"),
      "--data-dir", filename:join(Work, lists:concat([member, Host])),
+     "--on-hung-worker", "report",
      "--listen", [test_net:address(Host), ":", ?PORT]
      | lists:append([["--member", lists:concat([member(H), "=", test_net:address(H), ":", ?PORT])]
                      || H <- ?MEMBERS])];
