@@ -17,6 +17,8 @@
 -define(EXIT_MS, 5000).
 %% The node of a relay asks the members.
 -define(ASK_MS, 6000).
+%% The first call by a name waits this long for a tree that doesn't start, whatever its timeout.
+-define(KEY_MS, 5000).
 
 %% @doc `Args' are the child's own start arguments, without `extra_arguments'.
 -spec start_child(Args :: [term()], quorate_spec:child(), SandboxOptions :: map(), naming()) ->
@@ -193,8 +195,16 @@ known_relay(Id) -> quorate_tree_name_table:holder({?MODULE, Id}).
 %% Internals: names
 
 via_address(Id, {ok, #{type := supervisor}, _}) -> {ok, {Id, {child, []}}};
-via_address(_, {ok, _, Address}) -> {ok, Address};
+via_address(_, {ok, _, {_, {child, []}} = Address}) -> {ok, Address};
+via_address(_, {ok, _, Address}) -> {ok, key_or_root(Address)};
 via_address(_, _) -> error.
+
+%% A child need not register its key, since it has this name anyway.
+key_or_root({Id, Target} = Address) ->
+    case quorate_bounded:run(fun() -> quorate_tree_names:find(Id, Target) end, ?KEY_MS, []) of
+        {ok, {error, no_child}} -> {Id, {child, []}};
+        _ -> Address
+    end.
 
 remember(_, undefined) ->
     undefined;

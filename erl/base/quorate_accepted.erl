@@ -22,7 +22,8 @@ check(Setting, {Noun, _} = Known, Given) ->
     end.
 
 -spec check_health(term()) -> {ok, #{module() => [atom()]}} | {error, string()}.
-check_health(Given) -> check(health_accepts, {"kind", [job, cast, task, message, timer]}, Given).
+check_health(Given) ->
+    check(health_accepts, {"kind", [job, cast, task, message, timer, code_change]}, Given).
 
 %% Internals
 

@@ -8,7 +8,7 @@
 
 -define(WINDOW_MS, 60000).
 
--spec accepts(module(), job | cast | task | message | timer) -> boolean().
+-spec accepts(module(), job | cast | task | message | timer | code_change) -> boolean().
 accepts(Module, Kind) ->
     lists:member(Kind, maps:get(Module, quorate_setting_values:current(health_accepts), [])).
 

@@ -22,6 +22,7 @@
 %%   expected   follows the name in the message about a value that isn't of the type
 %%   default    is filled into the configuration
 %%   implied    is what quorate_setting_values returns if the setting is absent
+%%   advised    replaces `implied' with the setting `defaults'
 %%   live       is read from the application's environment at each use, so that it also works
 %%              without the application. Isolated machines get its value when they start
 %%   shared     a member has a setting of this name, and so reads its `QUORATE_' variable
@@ -29,13 +30,15 @@
 %%   option     is only passed on to the embedded member, as this setting
 %% '''
 -type row() :: #{form => form(), type => type(), expected => string(), default => term(),
-                 implied => term(), live => true, shared => true, of_member => true,
-                 option => atom()}.
+                 implied => term(), advised => term(), live => true, shared => true,
+                 of_member => true, option => atom()}.
 
 -spec rows() -> [{atom(), row()}].
 rows() ->
     [{autostart, #{form => boolean}},
      {member, #{form => member, shared => true}},
+     {defaults, #{form => text, type => fun quorate_setting_checks:defaults/1, implied => none,
+                  live => true}},
 
      %% The embedded member
      {name, #{form => text, shared => true, of_member => true}},
@@ -106,9 +109,9 @@ rows() ->
      %% It has an upper limit, because it is the only limit on a call that hangs.
      {tree_call_grace, #{type => {integer, 5000, 3600000},
                          expected => "is a number of milliseconds from 5000 to 3600000",
-                         implied => 5000, live => true}},
+                         implied => 5000, advised => 60000, live => true}},
      {tree_retry_timers, #{form => boolean, type => boolean, expected => "is true or false",
-                           implied => false, live => true}}].
+                           implied => false, advised => true, live => true}}].
 
 -spec row(atom()) -> row().
 row(Name) ->

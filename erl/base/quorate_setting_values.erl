@@ -4,21 +4,24 @@
 %% {@link quorate_setting_table}.
 -module(quorate_setting_values).
 
--export([store/1, at_start/1, current/1, live/0]).
+-export([store/1, at_start/1, current/1, live/0, has_defaults/0]).
 
 %% @doc Takes the node's checked configuration, or in an isolated machine the result of {@link
 %% live/0} on its worker.
 -spec store(#{atom() => term()}) -> ok.
 store(Config) ->
-    Values = [{Name, maps:get(Name, Config, Implied)}
-              || {Name, #{implied := Implied}} <- quorate_setting_table:with(implied)],
+    Values = [{Name, case Config of
+                         #{Name := Value} -> {given, Value};
+                         #{} -> maps:with([implied, advised], Row)
+                     end} || {Name, Row} <- quorate_setting_table:with(implied)],
     persistent_term:put(?MODULE, maps:from_list(Values)).
 
 -spec at_start(atom()) -> term().
 at_start(Name) ->
     case persistent_term:get(?MODULE, #{}) of
-        #{Name := Value} -> Value;
-        #{} -> map_get(implied, quorate_setting_table:row(Name))
+        #{Name := {given, Value}} -> Value;
+        #{Name := Row} -> absent(Row);
+        #{} -> absent(quorate_setting_table:row(Name))
     end.
 
 %% @doc Returns the value of a `live' setting. If the application's environment has none, or an
@@ -39,3 +42,17 @@ current(Name) ->
 -spec live() -> #{atom() => term()}.
 live() ->
     maps:from_list([{Name, current(Name)} || {Name, _} <- quorate_setting_table:with(live)]).
+
+%% @doc Returns whether the setting `defaults' selects what the manual of 0.13 recommends.
+-spec has_defaults() -> boolean().
+has_defaults() -> current(defaults) =/= none.
+
+%% Internals
+
+absent(#{implied := Implied, advised := Advised}) ->
+    case has_defaults() of
+        true -> Advised;
+        false -> Implied
+    end;
+absent(#{implied := Implied}) ->
+    Implied.

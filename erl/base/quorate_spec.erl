@@ -9,7 +9,7 @@
 
 -export([parse/1, adapt/2, checkpoint/1, restarts/1, restarts/2, sleep_after/1]).
 -export([root/1, user_module/1, check_budget/1, warn_of_local_funs/1]).
--export([in_handover/1, is_other_supervisor/1]).
+-export([in_handover/1, ending/1, is_other_supervisor/1]).
 
 -export_type([child/0, checkpoint/0, restarts/0, reason/0]).
 
@@ -18,6 +18,7 @@
                    shutdown := brutal_kill | timeout(),
                    type := worker | supervisor,
                    is_untyped => true,
+                   has_default_restart => true,  % and a `type'
                    quorate_creator => binary(), % see quorate_first_start
                    quorate_birth => integer(),  % see quorate_birth
                    quorate_parent => binary(),  % see quorate_prefixes
@@ -47,9 +48,10 @@
 -spec parse(term()) -> {ok, child()} | {error, reason()}.
 parse(#{start := Start} = Map) ->
     Type = maps:get(type, Map, worker),
-    Untyped = case is_map_key(type, Map) orelse is_map_key(restart, Map) of
-                  true -> #{};
-                  false -> #{is_untyped => true}
+    Untyped = case Map of
+                  #{restart := _} -> #{};
+                  #{type := _} -> #{has_default_restart => true};
+                  #{} -> #{is_untyped => true}
               end,
     Marks = maps:merge(Untyped, maps:with([quorate_creator, quorate_birth, quorate_parent], Map)),
     check(Marks#{start => Start, type => Type,
@@ -85,6 +87,10 @@ adapt(#{is_untyped := true} = Child, Pid) when is_pid(Pid) ->
     end;
 adapt(Child, _) ->
     Child.
+
+%% @doc Returns what the wrapper of a tree needs to interpret the exit of its root.
+-spec ending(child()) -> #{restart := restart(), is_untyped => true, has_default_restart => true}.
+ending(Child) -> maps:with([restart, is_untyped, has_default_restart], Child).
 
 %% @doc Libraries have copies of OTP's supervisor, such as supervisor3.
 -spec is_other_supervisor(module()) -> boolean().

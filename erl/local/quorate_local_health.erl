@@ -18,7 +18,7 @@ report() ->
                                               code_change_skipped, states_not_starting,
                                               trees_not_durable, sandboxes_starting,
                                               tree_init_skipped, boot_starts_failing,
-                                              timers_failing, tree_hints],
+                                              timers_failing, tree_hints, trees_not_converted],
                                      {Id, Text} <- element(2, maps:get(Name, Summary, {0, []}))],
     #{verdict => ok, member => local, findings => [], more => 0, notes => Notes}.
 
@@ -55,6 +55,13 @@ texts(tree_init_skipped) ->
       action => <<"The child runs without what its `init` has skipped.">>,
       advice => <<"Go back to the child's earlier id, or do that work with "
                   "`Quorate.Tree.run/3`.">>};
+texts(trees_not_converted) ->
+    #{meaning => <<"A tree's state doesn't fit the loaded code: a module has got a lower `vsn`, or "
+                   "an appup has upgraded it without a new one.">>,
+      action => <<"After a downgrade the tree refuses calls. After that appup, new code runs on "
+                  "the old state.">>,
+      advice => <<"Load code with a higher `vsn`, or undo a conversion with `sys:change_code`. The "
+                  "setting `health_accepts` accepts an appup that needs no conversion.">>};
 texts(tree_hints) ->
     #{meaning => <<"The code of a durable tree does something that a move, sleep or a crash would "
                    "break.">>,

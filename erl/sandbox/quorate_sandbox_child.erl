@@ -78,7 +78,7 @@ start_child(Start, IsBack, #state{id = Id, epoch = Epoch, child = Child} = State
 with_origin(Context, IsBack, #state{child = #{start := {quorate_tree, _, _}}} = State) ->
     Origin = maps:merge(State#state.origin,
                         maps:with([timers_held, restored], State#state.options)),
-    Ending = maps:with([restart, is_untyped], State#state.child),
+    Ending = quorate_spec:ending(State#state.child),
     Context#{origin => Origin#{is_back => IsBack, vm => quorate_start_state:vm(),
                                ending => Ending}};
 with_origin(Context, _, _) ->

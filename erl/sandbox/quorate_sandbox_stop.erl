@@ -241,7 +241,7 @@ change_child(#{start := {quorate_tree, _, [_, Given]}} = Child, #state{id = Id, 
     case {quorate_node_table:is_tree(Id), quorate_tree_spec:options(Given)} of
         {true, {ok, Options}} ->
             ok = quorate_not_durable:put_durable(Id, quorate_tree_spec:is_durable(Options)),
-            Pid ! {'$quorate_tree', {restart, maps:with([restart, is_untyped], Child)}},
+            Pid ! {'$quorate_tree', {restart, quorate_spec:ending(Child)}},
             Pid ! {'$quorate_tree', {options, Options}},
             {noreply, State};
         {false, {ok, _}} ->

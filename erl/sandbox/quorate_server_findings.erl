@@ -52,6 +52,7 @@ kinds() ->
       left_out => {quorate_tree_parts_left_out, tree_parts_left_out},
       skipped => {quorate_code_change_skipped, code_change_skipped},
       init_skipped => {quorate_tree_init_skipped, tree_init_skipped},
+      too_new => {quorate_trees_too_new, trees_not_converted},
       lossy => {quorate_checkpoints_lose_state, checkpoints_lose_state},
       not_durable => {quorate_trees_not_durable, trees_not_durable},
       waiting => {quorate_work_waiting, none}}.
@@ -61,6 +62,7 @@ kinds() ->
 new() ->
     _ = [ets:new(table(Kind), [named_table, public, ordered_set]) || Kind <- maps:keys(kinds())],
     ok = quorate_tree_hint_table:new(),
+    ok = quorate_tree_upgrades:new(),
     quorate_boot_failures:new().
 
 -spec start_link() -> gen_server:start_ret().
@@ -120,6 +122,7 @@ summary() ->
     lists:foldl(fun add_problem/2, #{},
                 Found ++ maps:to_list(quorate_start_failures:summary())
                 ++ maps:to_list(quorate_tree_hint_table:summary())
+                ++ maps:to_list(quorate_tree_upgrades:summary())
                 ++ maps:to_list(quorate_boot_failures:summary())).
 
 -spec init([]) -> {ok, positions()}.

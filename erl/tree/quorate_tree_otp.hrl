@@ -14,6 +14,8 @@
 -define(CALL_MODULE, gen).
 %% It carries out `sys:change_code' for any behaviour.
 -define(CHANGE_FUNCTION, {sys, do_change_code, 5}).
+%% It carries out the low-level instructions of a relup or an appup, its first argument.
+-define(SCRIPT_FUNCTION, {release_handler_1, eval_script, 5}).
 %% A process of `proc_lib' calls this last, unless an exit signal kills it.
 -define(EXIT_FUNCTION, {proc_lib, exit_p, 3}).
 

@@ -620,6 +620,14 @@
           "saved state stays as it is.",                                       \
           "The log of the worker has the whole error. Deploy code that "       \
           "loads this state, or revert or delete the server.")                 \
+    SHARE(trees_not_converted, reported_trees, MEMBER, WARNING, 0,             \
+          "A tree's state doesn't fit the loaded code: a module has got a "    \
+          "lower `vsn`, or an appup has upgraded it without a new one.",       \
+          "After a downgrade the tree refuses calls. After that appup, new "   \
+          "code runs on the old state.",                                       \
+          "Load code with a higher `vsn`, or undo a conversion with "          \
+          "`sys:change_code`. The setting `health_accepts` accepts an appup "  \
+          "that needs no conversion.")                                         \
     CHECK(server_calls_raising, CLUSTER, WARNING, 0,                           \
           "At least 5 % of the calls to the servers of a module keep "         \
           "raising exceptions.",                                               \

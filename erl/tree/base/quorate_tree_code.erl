@@ -208,7 +208,7 @@ code_change(Entry, Module, Parts) ->
     case compare_vsn(Entry, Module) =:= changed
         andalso erlang:function_exported(Module, code_change, length(Parts) + 2) of
         true ->
-            case apply(Module, code_change, [Old | Parts] ++ [[]]) of
+            case apply(Module, code_change, [as_declared(Old, Module) | Parts] ++ [[]]) of
                 Result when element(1, Result) =:= ok, tuple_size(Result) =:= length(Parts) + 1 ->
                     tl(tuple_to_list(Result));
                 Other ->
@@ -216,6 +216,27 @@ code_change(Entry, Module, Parts) ->
             end;
         false ->
             Parts
+    end.
+
+%% The compiler stores `-vsn("1")' as it stores `-vsn(49)'. OTP passes both as a string.
+as_declared(Vsn, Module) when is_integer(Vsn), Vsn >= $\s, Vsn =< 255 ->
+    case {quorate_wording:syntax(Module), quorate_setting_values:has_defaults()} of
+        {elixir, _} -> Vsn;
+        {erlang, true} -> [Vsn];
+        {erlang, false} -> ok = log_ambiguity(Vsn, Module), Vsn
+    end;
+as_declared(Vsn, _) ->
+    Vsn.
+
+log_ambiguity(Vsn, Module) ->
+    case quorate_log:is_first({?MODULE, Module, Vsn}) of
+        true ->
+            logger:warning("quorate: ~0tp:code_change gets the version ~b, which may have been "
+                           "declared as -vsn(~0tp), since both compile alike. Match both, or set "
+                           "{defaults, \"0.13\"}, which passes the string, as OTP does",
+                           [Module, Vsn, [Vsn]]);
+        false ->
+            ok
     end.
 
 %% A state that has left the shape of its first state can't be judged. Nor can the first states of

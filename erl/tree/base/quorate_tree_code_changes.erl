@@ -2,19 +2,25 @@
 %% @private
 %% @doc Sees each `sys:change_code' in the servers of trees, which passes no hook. A meta trace
 %% needs no trace flags, so it also works with `carry => state' and beside a debugger.
+%%
+%% In the same way it sees the appups that ask for a conversion (quorate_tree_upgrades). It also
+%% tells the trees of a downgrade, which an idle tree wouldn't notice.
 -module(quorate_tree_code_changes).
 -behaviour(gen_server).
 
 -export([start_link/0, take/0]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 
+-include("../quorate_tree.hrl").
 -include("../quorate_tree_otp.hrl").
 
 -type change() :: quorate_tree_code:description() | down.
 
 -record(state,
         {begun = #{} :: #{pid() => {module(), Arguments :: [term()]}},
-         changes = #{} :: #{pid() => change()}}).
+         changes = #{} :: #{pid() => change()},
+         scripts = #{} :: #{pid() => Converted :: [module()]},
+         downgraded = [] :: [{module(), LoadedVsn :: term()}]}).
 
 -define(REPAIR_MS, 2000).
 
@@ -37,7 +43,9 @@ take() ->
 init([]) ->
     {module, sys} = code:ensure_loaded(sys),
     _ = erlang:send_after(?REPAIR_MS, self(), repair),
-    ok = case put_pattern() of
+    _ = code:ensure_loaded(element(1, ?SCRIPT_FUNCTION)),
+    _ = put_pattern(?SCRIPT_FUNCTION),
+    ok = case put_pattern(?CHANGE_FUNCTION) of
              1 -> ok;
              0 -> logger:warning("quorate: on this release of OTP, trees don't notice "
                                  "sys:change_code, and would convert such a state again; let them "
@@ -54,6 +62,13 @@ handle_cast(_, State) ->
     {noreply, State}.
 
 -spec handle_info(term(), #state{}) -> {noreply, #state{}}.
+handle_info({trace_ts, Pid, call, {release_handler_1, _, [Script | _]}, _}, State) ->
+    {noreply, State#state{scripts = (State#state.scripts)#{Pid => converted_by(Script)}}};
+handle_info({trace_ts, Pid, return_from, ?SCRIPT_FUNCTION, _, _}, #state{scripts = All} = State) ->
+    _ = [quorate_tree_upgrades:converted(Module, quorate_tree_code:checksum(Module), Vsn)
+         || Module <- maps:get(Pid, All, []), quorate_tree_version:has_code_change(Module),
+            {ok, Vsn} <- [quorate_tree_code:loaded_vsn(Module)]],
+    {noreply, note_loads(State#state{scripts = maps:remove(Pid, All)})};
 handle_info({trace_ts, Pid, call, {_, _, Arguments}, _}, #state{begun = Begun} = State) ->
     case quorate_tree_version:module(Pid) of
         {ok, Module} ->
@@ -77,15 +92,34 @@ handle_info({'DOWN', _, process, Pid, _}, #state{begun = Begun, changes = Change
 %% A debugger such as recon_trace clears all meta traces.
 handle_info(repair, State) ->
     _ = erlang:send_after(?REPAIR_MS, self(), repair),
-    _ = erlang:trace_info(?CHANGE_FUNCTION, meta) =:= {meta, false} andalso put_pattern(),
-    {noreply, State};
+    _ = [put_pattern(Function) || Function <- [?CHANGE_FUNCTION, ?SCRIPT_FUNCTION],
+                                  erlang:trace_info(Function, meta) =:= {meta, false}],
+    {noreply, note_loads(State)};
 handle_info(_, State) ->
     {noreply, State}.
 
 %% Internals
 
-put_pattern() ->
-    erlang:trace_pattern(?CHANGE_FUNCTION, [{'_', [], [{return_trace}]}], [{meta, self()}]).
+put_pattern(Function) ->
+    erlang:trace_pattern(Function, [{'_', [], [{return_trace}]}], [{meta, self()}]).
+
+%% The instruction is `{code_change, Modules}' or `{code_change, Direction, Modules}'.
+converted_by(Script) when length(Script) >= 0 ->
+    [Module || Step <- Script, is_tuple(Step), element(1, Step) =:= code_change,
+               {Module, _Extra} <- element(tuple_size(Step), Step)];
+converted_by(_) ->
+    [].
+
+note_loads(#state{downgraded = Before} = State) ->
+    ok = quorate_tree_upgrades:forget(
+           fun(Module, Vsn) -> quorate_tree_code:loaded_vsn(Module) =/= {ok, Vsn} end),
+    Now = lists:usort([{Module, Loaded} || {Module, Vsn} <- quorate_tree_upgrades:versions(),
+                                           {ok, Loaded} <- [quorate_tree_code:loaded_vsn(Module)],
+                                           quorate_tree_code:is_newer(Vsn, Loaded)]),
+    _ = [Wrapper ! {?TAG, code_loaded}
+         || Now =/= Before, {_, Wrapper} <- quorate_tree_tasks:trees(),
+            element(1, proc_lib:translate_initial_call(Wrapper)) =:= quorate_tree_wrapper],
+    State#state{downgraded = Now}.
 
 changed(_, {_, [_, _, {down, _}, _, _]}, _) ->
     down;

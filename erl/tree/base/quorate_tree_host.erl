@@ -14,7 +14,7 @@
 -type host() :: {worker | inside, quorate:id()} | none.
 -type event() :: crashed | call_failed | root_exited | {code_change_skipped, binary()}
                | changed | blocked | message_set_aside | {has_work | cannot_save, boolean()}
-               | {starts_slowly, boolean()} | {init_skipped, binary()}
+               | {starts_slowly, boolean()} | {init_skipped, binary()} | {too_new, [module()]}
                | {hint, Name :: binary(), quorate_tree_config:hint(), Code :: binary(),
                   Short :: binary(), Message :: binary()}
                | {hint_cleared, Name :: binary(), quorate_tree_config:hint()}
@@ -102,6 +102,11 @@ note(Id, {code_change_skipped, Text}) ->
     finding(Id, skipped, Text);
 note(Id, {init_skipped, Text}) ->
     finding(Id, init_skipped, Text);
+note(Id, {too_new, []}) ->
+    finding(Id, too_new, <<>>);
+note(Id, {too_new, [Module | _]}) ->
+    Text = io_lib:format("~0tp was loaded with a lower vsn than its state has", [Module]),
+    finding(Id, too_new, unicode:characters_to_binary(Text));
 note(Id, {hint, Name, Reason, Code, Short, Message}) ->
     Hint = #{name => binary:copy(Name), reason => Reason, code => binary:copy(Code),
              short => binary:copy(quorate_untrusted:text(Short, 255)),
@@ -199,6 +204,9 @@ log(init_skipped, Name, Text) ->
     logger:error("quorate: in tree ~ts, ~ts, so its init has skipped work. Has the child's id "
                  "changed? Go back to that id, or do the skipped work with Quorate.Tree.run/3",
                  [Name, Text]);
+log(too_new, Name, Text) ->
+    logger:warning("quorate: tree ~ts refuses calls and drops casts, because ~ts. Load the newer "
+                   "code again, or convert the state with sys:change_code", [Name, Text]);
 log(tree, Name, Text) ->
     logger:warning("quorate: tree ~ts can't be carried whole: ~ts", [Name, Text]);
 log(tree_timer, Name, Text) ->

@@ -1,11 +1,11 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc Remembers which version of its module a server's state belongs to, since a hot load replaces
-%% the code and leaves the state. Except for {@link module/1}, this runs in that server.
+%% the code and leaves the state. Except for the first two, this runs in that server.
 -module(quorate_tree_version).
 
--export([module/1]).
--export([first/0, restored/2, compare/1, read/3, confirm/1, accept/1, unless_repeated/3]).
+-export([module/1, has_code_change/1]).
+-export([first/0, restored/2, status/2, read/3, confirm/1, accept/1, unless_repeated/3]).
 
 -export_type([status/0]).
 
@@ -15,8 +15,9 @@
 -record(version,
         {module :: module(),
          code :: quorate_tree_code:description(),
-         %% As long as the hook has this stamp, no newer code has touched the state.
+         %% As long as the hook has this stamp, no other code has touched the state.
          untouched_at = none :: integer() | {suspended, integer()} | none,
+         is_spoiled = false :: boolean(),     % older code has touched the state
          is_converted = false :: boolean()}). % by its restore, and not since
 
 -define(KEY, '$quorate_tree_version').
@@ -29,6 +30,11 @@ module(Pid) ->
         undefined -> error
     end.
 
+-spec has_code_change(module()) -> boolean().
+has_code_change(Module) ->
+    erlang:function_exported(Module, code_change, 3)
+        orelse erlang:function_exported(Module, code_change, 4).
+
 %% @doc Called after `init'. Returns the key for quorate_tree_process:first().
 -spec first() -> #{vsn => term()}.
 first() ->
@@ -36,6 +42,7 @@ first() ->
         {Module, _, _} when Module =/= supervisor, Module =/= supervisor_bridge ->
             Code = quorate_tree_code:describe(Module),
             _ = put(?KEY, #version{module = Module, code = Code}),
+            ok = quorate_tree_upgrades:note(Module, map_get(code, Code), vsn(Code)),
             #{vsn => vsn(Code)};
         _ ->
             #{}
@@ -48,29 +55,37 @@ restored(Entry, Module) ->
     _ = put(?KEY, #version{module = Module, code = Code, is_converted = vsn(Entry) =/= vsn(Code)}),
     ok.
 
-%% @doc Compares the state with the loaded code, whose `vsn' it returns too. A module that has been
-%% deleted, as by a code reloader, counts as unchanged.
--spec compare(Rule :: term()) -> {status(), Vsn :: term()}.
-compare(Rule) ->
-    #version{module = Module, code = Code} = get(?KEY),
-    case quorate_tree_code:loaded_vsn(Module) of
-        none -> {current, vsn(Code)};
-        {ok, Vsn} -> compare(quorate_tree_code:describe(Module, Vsn), Rule)
+%% @doc Compares the state with the loaded code, whose `vsn' it returns too. `spoiled': older code
+%% may have handled a message with that state, even if the newer code is back.
+-spec status(Rule :: term(), Stamp :: integer()) -> {status() | spoiled, Vsn :: term()}.
+status(Rule, Stamp) ->
+    {Status, Vsn} = compare(Rule),
+    case get(?KEY) of
+        #version{is_spoiled = true} ->
+            {spoiled, Vsn};
+        #version{untouched_at = At} = Version
+          when Status =:= older, At =/= Stamp, At =/= {suspended, Stamp} ->
+            _ = put(?KEY, Version#version{is_spoiled = true}),
+            {spoiled, Vsn};
+        _ ->
+            {Status, Vsn}
     end.
 
 %% @doc Returns the description with which the state is saved. `touched': newer code may have
 %% handled a message with it. A reliable stamp shows whether it has.
 -spec read(module(), Rule :: term(), {Stamp :: integer(), IsReliable :: boolean()}) ->
-          {status() | touched, quorate_tree_code:description()}.
+          {status() | touched | spoiled, quorate_tree_code:description()}.
 read(Module, Rule, {Stamp, IsReliable}) ->
     case get(?KEY) of
         #version{module = Module} ->
-            {Status, _} = compare(Rule),
+            {Status, _} = status(Rule, Stamp),
             #version{code = Code, untouched_at = At} = Version = get(?KEY),
             case Status of
-                newer when At =:= {suspended, Stamp}; At =:= Stamp, IsReliable -> {newer, Code};
+                current -> _ = put(?KEY, Version#version{untouched_at = Stamp}), {current, Code};
+                spoiled -> {spoiled, Code};
+                _ when At =:= {suspended, Stamp}; At =:= Stamp, IsReliable -> {Status, Code};
                 newer -> {touched, Code};
-                _ -> _ = put(?KEY, Version#version{untouched_at = Stamp}), {Status, Code}
+                older -> {spoiled, Code}
             end;
         _ ->
             {current, quorate_tree_code:describe(Module)}
@@ -81,18 +96,18 @@ read(Module, Rule, {Stamp, IsReliable}) ->
 -spec confirm(Stamp :: integer()) -> boolean().
 confirm(Stamp) ->
     case get(?KEY) of
-        #version{module = Module, code = Code} = Version ->
+        #version{module = Module, code = Code, is_spoiled = false} = Version ->
             IsSame = quorate_tree_code:loaded_vsn(Module) =:= {ok, vsn(Code)},
             _ = IsSame andalso put(?KEY, Version#version{untouched_at = Stamp}),
             IsSame;
-        undefined ->
+        _ ->
             false
     end.
 
 %% @doc The user has suspended this server, and so vouches for its present state.
 -spec accept(Stamp :: integer()) -> ok.
 accept(Stamp) ->
-    _ = put(?KEY, (get(?KEY))#version{untouched_at = {suspended, Stamp}}),
+    _ = put(?KEY, (get(?KEY))#version{untouched_at = {suspended, Stamp}, is_spoiled = false}),
     ok.
 
 %% @doc Follows a `sys:change_code', and returns the state with which the server continues. The
@@ -123,6 +138,14 @@ unless_repeated(Code, {Before, After}, State) ->
 
 vsn(Code) -> maps:get(vsn, Code, undefined).
 
+%% A module that has been deleted, as by a code reloader, counts as unchanged.
+compare(Rule) ->
+    #version{module = Module, code = Code} = get(?KEY),
+    case quorate_tree_code:loaded_vsn(Module) of
+        none -> {current, vsn(Code)};
+        {ok, Vsn} -> compare(quorate_tree_code:describe(Module, Vsn), Rule)
+    end.
+
 compare(Loaded, Rule) ->
     #version{module = Module, code = Known} = Version = get(?KEY),
     Code = case vsn(Known) =:= vsn(Loaded) of
@@ -132,7 +155,8 @@ compare(Loaded, Rule) ->
     Status = status(Code, Loaded, is_tuple(Rule) orelse has_code_change(Module)),
     Next = case Status of current -> Loaded; _ -> Code end,
     IsConverted = Version#version.is_converted andalso Next =:= Known,
-    _ = put(?KEY, Version#version{code = Next, is_converted = IsConverted}),
+    IsSpoiled = Version#version.is_spoiled andalso vsn(Next) =:= vsn(Known),
+    _ = put(?KEY, Version#version{code = Next, is_converted = IsConverted, is_spoiled = IsSpoiled}),
     {Status, vsn(Loaded)}.
 
 %% In a downgrade, OTP converts the state before it loads the older code.
@@ -155,7 +179,3 @@ status(Code, Loaded, Converts) ->
                 false -> current
             end
     end.
-
-has_code_change(Module) ->
-    erlang:function_exported(Module, code_change, 3)
-        orelse erlang:function_exported(Module, code_change, 4).

@@ -29,7 +29,8 @@ check(Spec, Given, Exercise) ->
             Rest = maps:remove(other_trees, Options),
             quorate_tree_checking:run(fun() -> start(Spec, Rest, Exercise) end, MayReach);
         _ ->
-            quorate_tree_checking:run(fun() -> start(Spec, Given, Exercise) end, true)
+            quorate_tree_checking:run(fun() -> start(Spec, Given, Exercise) end,
+                                      not quorate_setting_values:has_defaults())
     end.
 
 %% Internals

@@ -85,15 +85,17 @@ handle({?TAG, {flush, To}}, #relay{queue = Queue, sent = Sent} = Relay) ->
 handle({?TAG, {follow, Pid}}, #relay{order = Order, last = Last} = Relay) ->
     Ref = quorate_remote:monitor(Pid, ?TAG),
     ticking(serving(Relay#relay{order = quorate_tree_relay_order:add(Ref, Pid, Last, Order)}));
+handle({?TAG, make_room}, #relay{offer = made, child = hidden, wrapper = {_, _, _}} = Relay) ->
+    find_child(Relay#relay{offer = none, child = unknown, used_at = quorate_deadline:now_ms()});
 %% Another node may have woken the tree since the last look.
 handle({?TAG, make_room}, #relay{offer = made} = Relay) ->
     timeout(look, Relay#relay{offer = accepted});
 handle({?TAG, make_room}, Relay) ->
     Relay;
 handle({?TAG, last}, #relay{birth = unknown, wrapper = none} = Relay) ->
-    ticking(later(0, look, serving(Relay#relay{is_looked_up = true})));
+    ticking(later(0, look, lasting(Relay)));
 handle({?TAG, last}, Relay) ->
-    ticking(serving(Relay#relay{is_looked_up = true}));
+    ticking(lasting(Relay));
 handle({?TAG, {ask, _, Alias, {identity, Request}}}, Before) ->
     {Answer, Relay} = identity(Request, Before),
     Alias ! {Alias, Answer},
@@ -109,6 +111,9 @@ handle({?TAG, {ask, _, Alias, stay}}, Before) ->
     Relay;
 handle(Message, #relay{id = Id, target = Target} = Relay) ->
     add(quorate_tree_relay_mail:new(Message, {Id, Target}), Relay).
+
+%% It stands for the whole tree.
+lasting(Relay) -> serving(quorate_tree_relay_child:found(root, Relay#relay{is_looked_up = true})).
 
 add(New, #relay{last = Last, queue = Queue, tick = Tick} = Relay) ->
     Mail = New#mail{number = Last + 1, tick = Tick},
@@ -210,7 +215,12 @@ watch(Wrapper, #relay{former = {Former, _}} = Before) ->
                 Former -> without_wrapper(Before);
                 _ -> settle_stopped(kept, without_wrapper(Before))
             end,
-    without_offer(Relay#relay{wrapper = {watched, Wrapper, quorate_remote:monitor(Wrapper, ?TAG)}}).
+    Watching = Relay#relay{wrapper = {watched, Wrapper, quorate_remote:monitor(Wrapper, ?TAG)}},
+    without_child(without_offer(Watching)).
+
+%% The next tick looks for it again.
+without_child(#relay{child = root} = Relay) -> Relay;
+without_child(Relay) -> ticking(quorate_tree_relay_child:forget(Relay)).
 
 without_wrapper(#relay{wrapper = {_, Wrapper, Ref}} = Relay) ->
     ok = quorate_remote:demonitor(Ref, Wrapper, []),
@@ -220,6 +230,11 @@ without_wrapper(Relay) ->
 
 searched({ok, ok}, _, Relay) ->
     next(Relay);
+searched({child, Wrapper, Result}, Last, #relay{wrapper = {_, Wrapper, _}, child = unknown} = Relay)
+  when Result =/= gone; Relay#relay.last =:= Last ->
+    next(with_child(quorate_tree_relay_child:found(Result, Relay)));
+searched({child, _, _}, _, Relay) ->
+    next(with_child(Relay)); % the answer is outdated
 searched({probed, HasAnswered}, _, #relay{order = Order} = Relay) ->
     release(with_order(quorate_tree_relay_order:probed(HasAnswered, Order), Relay));
 searched({born, Birth, #{epoch := Epoch} = Sandbox}, Last, Relay) ->
@@ -268,7 +283,10 @@ answered({?TAG, {ok, _}}, #mail{action = find}, #relay{life = {stopping, _}} = R
     Relay; % the caller asks the next relay
 answered({?TAG, {ok, Value}}, #mail{action = find} = Mail, Relay) ->
     ok = quorate_tree_relay_mail:answer(Mail, Value),
-    Relay#relay{is_looked_up = true};
+    case Relay#relay.child of
+        gone -> Relay#relay{is_looked_up = true, child = unknown};
+        _ -> Relay#relay{is_looked_up = true}
+    end;
 answered({?TAG, {ok, Reply}}, Mail, Relay) ->
     ok = quorate_tree_relay_mail:answer(Mail, Reply),
     Relay;
@@ -304,6 +322,8 @@ down(Ref, {done, Result}, #relay{search = {_, Ref, Last}} = Relay) ->
     searched(Result, Last, Relay#relay{search = none});
 down(Ref, Crash, #relay{search = {_, Ref, _}} = Relay) ->
     down(Ref, {done, {error, Crash}}, Relay);
+down(Ref, _, #relay{child = {_, Ref}} = Relay) ->
+    ticking(Relay#relay{child = unknown});
 down(Ref, _, #relay{wrapper = {Phase, Wrapper, Ref}, former = {Wrapper, _}} = Relay)
   when Phase =/= open ->
     closed(Relay);
@@ -372,6 +392,29 @@ asleep(#relay{wrapper = none, queue = [], life = serving} = Relay) ->
 asleep(Relay) ->
     next(Relay).
 
+find_child(#relay{wrapper = {closing, _, _}} = Relay) ->
+    Relay;
+find_child(#relay{is_looked_up = true, child = unknown, wrapper = {_, Wrapper, _}, search = none,
+                  target = Target} = Relay) ->
+    Find = fun() -> {child, Wrapper, quorate_tree_relay_child:find(Wrapper, Target)} end,
+    case search(Find, Relay) of
+        #relay{search = none} = NoProcess -> ticking(NoProcess);
+        Searching -> Searching
+    end;
+find_child(Relay) ->
+    with_child(Relay).
+
+with_child(#relay{is_looked_up = true, child = unknown, wrapper = {_, _, _}} = Relay) ->
+    ticking(Relay);
+with_child(#relay{is_looked_up = true, child = gone, life = serving} = Relay) ->
+    leaving(Relay#relay{is_looked_up = false});
+%% Nothing tells the end of that process, so a shortage has the relay ask.
+with_child(#relay{child = hidden, offer = none, wrapper = {_, _, _}, used_at = At} = Relay) ->
+    ok = quorate_tree_relay_limit:offer(At),
+    Relay#relay{offer = made};
+with_child(Relay) ->
+    Relay.
+
 idle(#relay{is_looked_up = false, stopped = []} = Relay) -> leaving(Relay);
 idle(Relay) -> Relay.
 
@@ -384,6 +427,8 @@ timeout(leave, #relay{life = leaving, offer = accepted} = Relay) ->
         true -> next(serving(Relay));
         false -> leave(normal, Relay)
     end;
+timeout(leave, #relay{life = leaving, child = gone} = Relay) ->
+    leave(normal, Relay);
 timeout(leave, #relay{life = leaving, former = {_, Reason}} = Relay) ->
     leave(Reason, Relay);
 timeout(_, Relay) ->
@@ -417,7 +462,7 @@ tick(Relay) ->
     case {Relay#relay.queue =/= [] orelse is_following(Relay), Relay} of
         {true, _} -> ticking(Relay);
         {_, #relay{wrapper = none, timer = none}} -> ok = quorate_tree_casts:forget(), next(Relay);
-        _ -> ok = quorate_tree_casts:forget(), Relay
+        _ -> ok = quorate_tree_casts:forget(), find_child(Relay)
     end.
 
 %% The mail waits for the casts of another node.

@@ -34,6 +34,8 @@
          search = none :: {pid(), reference(), non_neg_integer()} | none,
          pause = ?PAUSE_MIN_MS :: pos_integer(),
          is_looked_up = false :: boolean(),
+         %% The process that it stands for, with a monitor (quorate_tree_relay_child).
+         child = unknown :: unknown | root | hidden | gone | {pid(), reference()},
          %% Which tree it stands for, and an epoch of that tree (quorate_tree_relay_life).
          birth = unknown :: quorate_birth:birth(),
          epoch = none :: quorate:epoch() | none,

@@ -2,10 +2,10 @@
 %% @private
 %% @doc How long a relay lasts. A part of quorate_tree_relay.
 %%
-%% Once a lookup has returned its pid, the relay lasts as long as the tree, or until its node needs
-%% room (quorate_tree_relay_limit). Otherwise it leaves when it is idle. It announces that in its
-%% row and waits a moment, for callers that have just read the row. Later callers ask it to stay, so
-%% a name never has two relays on a node.
+%% Once a lookup has returned its pid, the relay lasts as long as its process in the tree
+%% (quorate_tree_relay_child), or until its node needs room (quorate_tree_relay_limit). Otherwise it
+%% leaves when it is idle. It announces that in its row and waits a moment, for callers that have
+%% just read the row. Later callers ask it to stay, so a name never has two relays on a node.
 %%
 %% The relay may miss a deletion, and find a later tree with the same id (quorate_birth). Its pid
 %% must not stand for that tree, so it is `replaced': it refuses what is sent to the pid, passes on

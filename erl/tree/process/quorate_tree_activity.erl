@@ -5,6 +5,7 @@
 %%
 %% ```
 %%   {handled, Stamp}           for the first message after a reading of a durable tree
+%%   {replied, Stamp}           the same for a call that has got its reply, which may be a read
 %%   {deferred, Ref}            a callback has returned without its reply
 %%   {work, Stamps, Handles}    a reading has found new work, whose end will outdate it
 %% '''
@@ -27,13 +28,13 @@ event({call, From, _}, _, _) ->
     ok;
 event({reply, From}, Wrapper, Stamps) ->
     _ = get(?CALL) =:= From andalso erase(?CALL),
-    handled(Wrapper, Stamps);
+    handled(replied, Wrapper, Stamps);
 event(handled, Wrapper, Stamps) ->
     ok = case erase(?CALL) of
              {_, [alias | Ref]} -> tell({deferred, Ref}, Wrapper);
              _ -> ok
          end,
-    handled(Wrapper, Stamps);
+    handled(handled, Wrapper, Stamps);
 event(_, _, _) ->
     ok.
 
@@ -61,10 +62,10 @@ was_same() ->
 
 %% Internals
 
-handled(Wrapper, Stamps) ->
+handled(How, Wrapper, Stamps) ->
     case put(?HAS_TOLD, true) of
         true -> ok;
-        undefined -> tell({handled, atomics:get(Stamps, 1)}, Wrapper)
+        undefined -> tell({How, atomics:get(Stamps, 1)}, Wrapper)
     end.
 
 tell(Notice, Wrapper) ->

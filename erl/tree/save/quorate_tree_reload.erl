@@ -5,12 +5,15 @@
 %%
 %% ```
 %%   before a delivery   the wrapper compares the versions; a change makes it wait for an update
-%%   in a snapshot       a state that newer code may have touched fails the snapshot
+%%   in a snapshot       a state that other code may have touched fails the snapshot
 %%   in an update        the servers are asked, and a restart follows unless one is suspended
 %% '''
+%%
+%% Older code can't restore a newer state, so after a downgrade the tree stays, for the user to
+%% convert it, and refuses calls. Only a state that older code has touched anyway causes the restart.
 -module(quorate_tree_reload).
 
--export([versions/1, has_changed/1]).
+-export([versions/1, has_changed/1, too_new/2]).
 -export([add_to/3, is_touched/1, must_wait/1, update/2]).
 
 -export_type([versions/0]).
@@ -22,6 +25,7 @@
 %% A suspended process answers at once.
 -define(STATUS_MS, 100).
 -define(TOUCHED, {new_code, []}).
+-define(TOO_NEW, {old_code, []}).
 
 %% In the wrapper
 
@@ -39,6 +43,20 @@ has_changed([{Module, Vsn} | Rest]) ->
 has_changed([]) ->
     false.
 
+%% @doc After an update: returns the servers whose states are newer than the loaded code.
+-spec too_new(versions(), #tree{}) -> [quorate_tree:problem()].
+too_new(Versions, Tree) ->
+    IsTooNew = fun(Module, Vsn) ->
+                       case quorate_tree_code:loaded_vsn(Module) of
+                           {ok, Loaded} -> quorate_tree_code:is_newer(Vsn, Loaded);
+                           none -> false
+                       end
+               end,
+    [quorate_tree_report:problem(Path, Module, ?TOO_NEW)
+     || has_changed(Versions), {Path, Proc} <- quorate_tree_walk:list(Tree),
+        #proc{kind = server, module = Module, first = #{vsn := Vsn}, rule = Rule} <- [Proc],
+        Rule =/= fresh, IsTooNew(Module, Vsn)].
+
 %% In a server
 
 %% @doc Completes a reading with the description of its code.
@@ -52,10 +70,11 @@ add_to(#{stamp := Stamp, hints := Hints, problems := Problems} = Given, {Module,
     Reading = Given#{code => Code},
     case Status of
         current -> Reading;
-        older -> Reading#{hints := [{old_code, []} | Hints]};
+        older -> Reading#{hints := [?TOO_NEW | Hints]};
+        spoiled when not IsDurable -> Reading#{problems := [?TOO_NEW | Problems]};
         _ when not IsDurable -> Reading#{hints := [{new_code, []} | Hints]};
         newer -> Reading;
-        touched -> Reading#{problems := [?TOUCHED | Problems]}
+        _ -> Reading#{problems := [?TOUCHED | Problems]}
     end.
 
 %% In a job
@@ -107,17 +126,22 @@ has_touched_reading(#proc{reading = #{problems := Problems}}) -> lists:member(?T
 has_touched_reading(_) -> false.
 
 comparison(#proc{pid = Pid, rule = Rule}) ->
-    Job = fun(_) -> {keep, {quorate_tree_version:compare(Rule), quorate_tree_hook:own_stamp()}} end,
-    {Pid, Job}.
+    {Pid, fun(_) ->
+                  Stamp = quorate_tree_hook:own_stamp(),
+                  {keep, {quorate_tree_version:status(Rule, Stamp), Stamp}}
+          end}.
 
-renew(#proc{pid = Pid, module = Module} = Proc, {ok, {{newer, _}, Stamp}}, Until) ->
-    case is_suspended(Pid) of
-        true ->
+renew(#proc{pid = Pid, module = Module} = Proc, {ok, {{Status, _}, Stamp}}, Until)
+  when Status =/= current ->
+    case {is_suspended(Pid), Status =/= older orelse has_touched_reading(Proc)} of
+        {true, _} ->
             Accept = fun(_) -> {keep, quorate_tree_version:accept(Stamp)} end,
             _ = quorate_tree_process:ask([{Pid, Accept}], Until),
             {ok, without_reading(Proc)};
-        false ->
-            {{new_code, Module}, Proc}
+        {false, true} ->
+            {{new_code, Module}, Proc};
+        {false, false} ->
+            {ok, without_reading(Proc)}
     end;
 renew(#proc{first = First} = Proc, {ok, {{_, Vsn}, _}}, _) ->
     {ok, without_reading(Proc#proc{first = First#{vsn := Vsn}})};

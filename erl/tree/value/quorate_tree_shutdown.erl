@@ -6,20 +6,27 @@
 %% test/sim/models/tree_exits.py has the rules.
 -module(quorate_tree_shutdown).
 
--export([is_deliberate/1]).
+-export([is_deliberate/1, is_deliberate/2]).
 
 -include("../quorate_tree.hrl").
 
 %% @doc Takes a process that has just exited with that reason. Without evidence it returns false.
 -spec is_deliberate(#proc{}) -> boolean().
-is_deliberate(#proc{kind = supervisor, first = #{stamps := Stamps}}) ->
+is_deliberate(Proc) -> is_deliberate(Proc, [raised, signaled]).
+
+%% @doc `Ways' are those of quorate_tree_collector:shutdown_of/1 that count.
+-spec is_deliberate(#proc{}, Ways :: [raised | signaled]) -> boolean().
+is_deliberate(#proc{kind = supervisor, first = #{stamps := Stamps}}, _) ->
     quorate_tree_hook:has_auto_shutdown(Stamps);
-is_deliberate(#proc{kind = Kind, pid = Pid}) when Kind =:= supervisor; node(Pid) =/= node() ->
+is_deliberate(#proc{kind = Kind, pid = Pid}, _) when Kind =:= supervisor; node(Pid) =/= node() ->
     false;
-is_deliberate(#proc{pid = Pid} = Proc) ->
+is_deliberate(#proc{pid = Pid} = Proc, Ways) ->
     case quorate_tree_collector:shutdown_of(Pid) of
-        none -> false;
-        {How, At} -> not has_survived(How, At, Proc) andalso not passes_on(How, Proc)
+        none ->
+            false;
+        {How, At} ->
+            lists:member(How, Ways) andalso not has_survived(How, At, Proc)
+                andalso not passes_on(How, Proc)
     end.
 
 %% Internals

@@ -18,12 +18,13 @@
 %% can be `done' at once, or wait `behind' another.
 -spec deliver(#call{}, IsUpdated :: boolean(), #wrapper{}) ->
           {{ok, reference(), pid(), quorate_tree_hook:stamp()} | restarting | behind
-           | {done, term()} | {error, no_child | ambiguous | {ended, rolled_back}}, #wrapper{}}.
+           | {done, term()} | {error, no_child | ambiguous | {ended, rolled_back}}
+           | {error, {not_carried, [quorate_tree:problem()]}}, #wrapper{}}.
 deliver(Call, IsUpdated, #wrapper{versions = Versions} = Wrapper) ->
-    case not IsUpdated andalso quorate_tree_reload:has_changed(Versions)
-        andalso runs_a_callback(Call) of
-        true -> {restarting, Wrapper};
-        false -> dispatch(Call, IsUpdated, Wrapper)
+    case {quorate_tree_reload:has_changed(Versions) andalso runs_a_callback(Call), IsUpdated} of
+        {false, _} -> dispatch(Call, IsUpdated, Wrapper);
+        {true, false} -> {restarting, Wrapper};
+        {true, true} -> unless_too_new(Call, Wrapper)
     end.
 
 %% @doc Returns the results of the calls to a crashed child. So its callers get the exit reason,
@@ -55,6 +56,9 @@ finish({reply, #call{request = {root, _}, from = From}, {ok, Reply}}, _) ->
 finish({reply, #call{request = {root, _}, is_saved = true, from = From}, {error, Reason}},
        Wrapper) ->
     fail_call(From, Reason, Wrapper#wrapper.host);
+finish({reply, #call{request = {root, _}, from = From}, {error, {not_carried, _} = Reason}},
+       Wrapper) ->
+    fail_call(From, Reason, Wrapper#wrapper.host);
 finish({reply, #call{request = {root, _}}, _}, _) ->
     ok; % its caller would take an error for the reply
 finish({reply, #call{from = From, request = Request}, Result}, #wrapper{host = Host} = Wrapper) ->
@@ -62,6 +66,15 @@ finish({reply, #call{from = From, request = Request}, Result}, #wrapper{host = H
                          quorate_tree_host:reply(Request, result(Request, Result, Wrapper), Host)).
 
 %% Internals
+
+%% A function of `run' may be what converts the state.
+unless_too_new(#call{request = {run, _}} = Call, Wrapper) ->
+    dispatch(Call, true, Wrapper);
+unless_too_new(Call, #wrapper{versions = Versions, tree = Tree} = Wrapper) ->
+    case quorate_tree_reload:too_new(Versions, Tree) of
+        [] -> dispatch(Call, true, Wrapper);
+        Problems -> {{error, {not_carried, Problems}}, Wrapper}
+    end.
 
 %% A user who converts a process by its name looks it up, and sends it system messages.
 runs_a_callback(#call{request = {call, _, find}, relayed = #relayed{}}) -> false;

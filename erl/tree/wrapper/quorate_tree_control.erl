@@ -168,13 +168,8 @@ event({suspend, From}, Now, #control{mode = Mode} = State) ->
         {draining, Others} -> State#control{mode = {draining, [From | Others]}};
         {suspended, _} -> emit({acknowledge, From}, State)
     end;
-event(resume, _, #control{mode = {suspended, _}} = State) ->
-    emit(thaw, State#control{mode = running});
-%% Calls may now reach the tree that is being frozen, so this snapshot can't be the last.
-event(resume, _, #control{phase = {reading, final, []}} = State) ->
-    end_drain(running, State#control{phase = {reading, resumed, []}});
-event(resume, _, State) ->
-    end_drain(running, State);
+event(resume, Now, State) ->
+    change_calls(fun quorate_tree_request:restore_grace/1, Now, resume(State));
 event({abandoned, Id}, Now, State) ->
     change_calls(fun(Call) -> quorate_tree_request:abandon(Id, Now, Call) end, Now, State);
 event(deadline, _, State) ->
@@ -186,6 +181,14 @@ event({leaving, Reason, Outcome}, _, #control{waiting = Waiting, tree = Tree} = 
     Left = reply_all(Resets, {error, {ended, Reason}},
                      State#control{tree = {down, []}, waiting = []}),
     reply_all(Waiting, retry, abandon(Reason, written(Outcome, Left))).
+
+resume(#control{mode = {suspended, _}} = State) ->
+    emit(thaw, State#control{mode = running});
+%% Calls may now reach the tree that is being frozen, so this snapshot can't be the last.
+resume(#control{phase = {reading, final, []}} = State) ->
+    end_drain(running, State#control{phase = {reading, resumed, []}});
+resume(State) ->
+    end_drain(running, State).
 
 answer({deliver, Call, _}, {ok, Ref, Pid, Stamp}, Now, #control{active = Active} = State) ->
     Delivered = Call#call{process = Pid, began = Stamp, until = running_until(Call, Now)},

@@ -22,7 +22,7 @@
 -dialyzer({no_improper_lists, unread_replies/2}).
 
 %% What the sandbox knows. Under quorate_tree:check/3 there is none.
--type terms() :: #{restart => atom(), is_untyped => true}.
+-type terms() :: #{restart => atom(), is_untyped => true, has_default_restart => true}.
 -type fate() :: finished | restarted | unknown | {not_saved, term()}.
 
 -define(WRITE_MS, 15000).

@@ -3,10 +3,11 @@
 %% @doc What the exit of the root means for the saved state. A part of quorate_tree_wrapper.
 -module(quorate_tree_exits).
 
--export([must_stay/1, reason/3, signal/2, during_start/3]).
+-export([must_stay/1, reason/2, signal/2, during_start/3]).
 -export([store_crashes/2, store_exit/4, drop_saved/2]).
 
 -include("../quorate_tree.hrl").
+-include("quorate_tree_wrapper.hrl").
 
 -define(WRITE_MS, 2000).
 -define(DROP_MS, 1000).
@@ -28,20 +29,21 @@ must_stay(Tree) ->
 
 %% @doc Returns the reason with which the wrapper follows its root. In a durable tree no crash may
 %% look like a normal exit.
--spec reason(term(), #tree{} | undefined, quorate_tree_spec:options()) -> term().
-reason(shutdown, #tree{root = Root}, #{durable := true} = Options) ->
-    case {quorate_tree_shutdown:is_deliberate(Root), Root#proc.kind} of
+-spec reason(term(), #wrapper{}) -> term().
+reason(shutdown, #wrapper{tree = #tree{root = Root}, options = #{durable := true} = Options,
+                          ending = Terms}) ->
+    case {has_chosen_shutdown(Root, Terms), Root#proc.kind} of
         {true, _} -> shutdown;
         {false, supervisor} -> reached_max_restart_intensity;
         {false, _} -> signal(shutdown, Options)
     end;
-reason({shutdown, Why}, _, #{durable := true})
+reason({shutdown, Why}, #wrapper{options = #{durable := true}})
   when Why =:= interrupted; element(1, Why) =:= failed_to_start_child ->
     Why;
-reason(Reason, _, _) ->
+reason(Reason, _) ->
     Reason.
 
-%% @doc As {@link reason/3}, for an exit signal from a linked process. While the node stops,
+%% @doc As {@link reason/2}, for an exit signal from a linked process. While the node stops,
 %% `shutdown' deletes nothing, and lets even a temporary root continue on the next node.
 -spec signal(term(), quorate_tree_spec:options()) -> term().
 signal(shutdown, #{durable := true}) ->
@@ -53,20 +55,26 @@ signal(Reason, _) ->
     Reason.
 
 %% @doc Tells a root that has finished its work, such as on an overdue timer, from one that has
-%% finished because it lacked its state.
--spec during_start(Reason :: term(), HasState :: boolean(), quorate_tree_host:host()) ->
-          {finished, Root :: #proc{}} | {error, term()}.
-during_start(Reason, HasState, Host) ->
-    IsNormal = not quorate_spec:restarts(unless_stopped, Reason),
+%% finished because it lacked its state. Without a saved state it has started, as it has for any
+%% supervisor, however soon it finishes. `check/3' reports that as a failed start.
+-spec during_start(Reason :: term(), {Root :: pid(), quorate_process_kind:kind()}, #wrapper{}) ->
+          {finished, Root :: #proc{} | none} | {error, term()}.
+during_start(Reason, {Pid, Kind}, #wrapper{saved = {_, _, #{root := none}}} = Wrapper) ->
+    Root = #proc{pid = Pid, kind = server, module = undefined, rule = carry},
+    case Wrapper#wrapper.host =/= none andalso Kind =/= supervisor
+        andalso has_finished(Reason, Root, Wrapper#wrapper.ending) of
+        true -> {finished, none};
+        false -> {error, Reason}
+    end;
+during_start(Reason, _, #wrapper{host = Host, ending = Terms}) ->
     receive
-        {?TAG, {root_restored, Root}} when HasState ->
-            IsShutdown = Reason =:= shutdown andalso quorate_tree_shutdown:is_deliberate(Root),
-            case IsNormal orelse IsShutdown of
+        {?TAG, {root_restored, Root}} ->
+            case has_finished(Reason, Root, Terms) of
                 true -> {finished, Root};
                 false -> {error, Reason}
             end
     after 0 ->
-        case HasState andalso IsNormal of
+        case is_normal(Reason) of
             true ->
                 ok = quorate_tree_host:tell(quorate_tree_report:early_exit(), Host),
                 {error, {exited_before_restore, Reason}};
@@ -110,6 +118,19 @@ drop_saved(Tree, Host) ->
     end.
 
 %% Internals
+
+has_finished(shutdown, Root, Terms) -> has_chosen_shutdown(Root, Terms);
+has_finished(Reason, _, _) -> is_normal(Reason).
+
+is_normal(Reason) -> not quorate_spec:restarts(unless_stopped, Reason).
+
+%% Under any supervisor, a child without `restart' is permanent, so its signal to itself may be
+%% meant to restart it.
+has_chosen_shutdown(Root, Terms)
+  when is_map_key(is_untyped, Terms); is_map_key(has_default_restart, Terms) ->
+    quorate_tree_shutdown:is_deliberate(Root, [raised]);
+has_chosen_shutdown(Root, _) ->
+    quorate_tree_shutdown:is_deliberate(Root).
 
 with_crashes({?TAG, Format, Map} = Value) ->
     case quorate_tree_collector:crashes(self()) of

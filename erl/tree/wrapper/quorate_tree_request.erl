@@ -5,7 +5,7 @@
 -module(quorate_tree_request).
 
 -export([kind/1, of_kind/2, is_for_a_child/1, insert/2, is_behind/2]).
--export([latest/1, running_until/2, defer/2, abandon/3, cut_grace/2, drain/2]).
+-export([latest/1, running_until/2, defer/2, abandon/3, cut_grace/2, restore_grace/1, drain/2]).
 
 -include("../quorate_tree_call.hrl").
 
@@ -83,11 +83,22 @@ abandon(_, _, Call) ->
 
 %% @doc A handover doesn't wait for the longer grace, as a supervisor doesn't wait for a busy child.
 -spec cut_grace(#call{}, Now :: time()) -> #call{}.
-cut_grace(#call{process = undefined} = Call, _) ->
-    Call#call{grace = quorate_tree_config:default_call_grace()};
+cut_grace(#call{process = undefined, grace = Grace} = Call, _) ->
+    Call#call{grace = quorate_tree_config:default_call_grace(), uncut = {Grace, never}};
 cut_grace(#call{until = Until, grace = Grace} = Call, Now) ->
     Short = quorate_tree_config:default_call_grace(),
-    Call#call{until = min(Until, max(Until - Grace, Now) + Short), grace = Short}.
+    Call#call{until = min(Until, max(Until - Grace, Now) + Short), grace = Short,
+              uncut = {Grace, Until}}.
+
+%% @doc Follows a handover that was given up. Meanwhile the call may have been delivered, abandoned
+%% or deferred.
+-spec restore_grace(#call{}) -> #call{}.
+restore_grace(#call{uncut = none} = Call) ->
+    Call;
+restore_grace(#call{process = undefined, uncut = {Grace, _}} = Call) ->
+    Call#call{grace = Grace, uncut = none};
+restore_grace(#call{until = Until, grace = Short, uncut = {Grace, Limit}} = Call) ->
+    Call#call{until = max(Until, min(Limit, Until + Grace - Short)), grace = Grace, uncut = none}.
 
 %% @doc Limits the time for which a handover waits for a call.
 -spec drain(#call{}, Now :: time()) -> #call{}.

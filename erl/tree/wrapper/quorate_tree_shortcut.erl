@@ -8,14 +8,14 @@
 %% takes over.
 -module(quorate_tree_shortcut).
 
--export([ask/2, cancel/1]).
+-export([ask/2, probe/2, cancel/1]).
 
 -export_type([request/0, answer/0]).
 
 -include("../quorate_tree.hrl").
 
 %% The throw spares `sys' a copy of the state.
--dialyzer({nowarn_function, send/2}).
+-dialyzer({nowarn_function, [send/2, send_probe/2]}).
 
 -type request() :: {?MODULE, Timer :: reference()}.
 -type answer() :: same | {changed, quorate_tree_process:reading()} | unknown | {missed, [atom()]}.
@@ -28,17 +28,41 @@
 
 %% @doc The wrapper gets `{?TAG, {shortcut, Ref, Answer}}', possibly twice.
 -spec ask(#tree{}, quorate_tree_incremental:quick()) -> {ok, request(), reference()} | none.
-ask(#tree{root = #proc{reading = #{baseline := Token}, children = None} = Root} = Tree, Quick)
-  when map_size(None) =:= 0, map_get(behaviour, Root#proc.first) =:= gen_server ->
-    case quorate_tree_incremental:is_whole(Tree, Quick) of
-        true -> send(Token, Root);
-        false -> none
-    end;
-ask(_, _) ->
-    none.
+ask(#tree{root = Root} = Tree, Quick) ->
+    case token(Tree, Quick) of
+        {ok, Token} -> send(Token, Root);
+        none -> none
+    end.
+
+%% @doc Only asks whether the server has changed. The wrapper gets `{?TAG, {probed, IsSame,
+%% Request}}'. If it doesn't cancel that request in time, it gets `{?TAG, {probed, false}}'.
+-spec probe(#tree{}, quorate_tree_incremental:quick()) -> ok | none.
+probe(#tree{root = Root} = Tree, Quick) ->
+    case token(Tree, Quick) of
+        {ok, Token} -> send_probe(Token, Root);
+        none -> none
+    end.
 
 -spec cancel(request()) -> ok.
 cancel({?MODULE, Timer}) -> erlang:cancel_timer(Timer, [{async, true}, {info, false}]).
+
+token(#tree{root = #proc{reading = #{baseline := Token}, children = None} = Root} = Tree, Quick)
+  when map_size(None) =:= 0, map_get(behaviour, Root#proc.first) =:= gen_server ->
+    case quorate_tree_incremental:is_whole(Tree, Quick) of
+        true -> {ok, Token};
+        false -> none
+    end;
+token(_, _) ->
+    none.
+
+send_probe(Token, #proc{pid = Pid, module = Module, rule = Rule}) ->
+    Wrapper = self(),
+    Timer = erlang:send_after(?PATIENCE_MS, Wrapper, {?TAG, {probed, false}}),
+    quorate_tree_otp:send_function(Pid, fun(State) ->
+        Answer = answer(Token, {Module, Rule, false}, State),
+        Wrapper ! {?TAG, {probed, Answer =:= same, {?MODULE, Timer}}},
+        throw(unchanged)
+    end).
 
 send(Token, #proc{pid = Pid, module = Module, rule = Rule, saved = Entry}) ->
     {Wrapper, Ref} = {self(), make_ref()},

@@ -93,6 +93,8 @@ loop(#wrapper{parent = Parent, control = Control} = Before) ->
             rest(job_ended(Ref, Reason, Wrapper));
         {?TAG, {handled, Stamp}} ->
             rest(quorate_tree_changes:note(Stamp, Wrapper));
+        {?TAG, {replied, Stamp}} ->
+            loop(quorate_tree_changes:replied(Stamp, Wrapper));
         {?TAG, {hint, Notice}} ->
             ok = quorate_tree_state_hints:report(Notice, Wrapper#wrapper.start,
                                                  Wrapper#wrapper.host),
@@ -256,6 +258,15 @@ notice({shortcut, Ref, Answer}, #wrapper{job = {_, _, Ref}} = Before) ->
     end;
 notice({shortcut, _, _}, Wrapper) ->
     Wrapper; % it comes too late
+notice(probe, Wrapper) ->
+    quorate_tree_changes:probe(Wrapper);
+notice({probed, IsSame, Request}, Wrapper) ->
+    ok = quorate_tree_shortcut:cancel(Request),
+    notice({probed, IsSame}, Wrapper);
+notice({probed, true}, Wrapper) ->
+    Wrapper;
+notice({probed, false}, Wrapper) ->
+    quorate_tree_changes:note(Wrapper);
 notice(blocked, #wrapper{host = Host} = Wrapper) ->
     ok = quorate_tree_host:tell(blocked, Host),
     Wrapper;
@@ -280,6 +291,11 @@ notice({is_going_to_sleep, Sleeps}, #wrapper{options = Options} = Wrapper) ->
     Wrapper#wrapper{options = Options#{is_going_to_sleep => Sleeps}};
 notice({restart, Restart}, Wrapper) ->
     Wrapper#wrapper{ending = Restart};
+notice(code_loaded, #wrapper{versions = Versions} = Wrapper) ->
+    case quorate_tree_reload:has_changed(Versions) of
+        true -> step(changed, Wrapper);
+        false -> quorate_tree_jobs:report_code(Wrapper)
+    end;
 notice({root_restored, _}, Wrapper) ->
     Wrapper;
 notice({hook_failed, Why}, Wrapper) ->

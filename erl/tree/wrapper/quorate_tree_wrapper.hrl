@@ -20,6 +20,7 @@
          changed_at = 0 :: quorate_tree_hook:stamp(),
          read_at = 0 :: quorate_tree_hook:stamp(),
          written_at = 0 :: quorate_tree_hook:stamp(),
+         probe_at :: quorate_deadline:deadline() | undefined, % the earliest time of the next probe
          %% By the wrapper's monitors, with the stamps of the owners: see quorate_tree_running.
          work = #{} :: #{reference() => {term(), Until :: integer() | infinity, Stamps :: term()}},
          exited_owners = [] :: [{quorate_tree:path(), #proc{}}], % whose work may still run
@@ -31,6 +32,7 @@
          reported :: quorate_tree_report:summary() | undefined,
          index = none :: #{term() => [{pid(), KnowsAliases :: boolean()}]} | none,
          versions = [] :: quorate_tree_reload:versions(),
+         is_too_new :: boolean() | undefined,      % as reported: a state, for the loaded code
          freeze = none :: quorate_freeze:freeze() | none,
          %% At most one process works on the tree, and one writes.
          job = none :: {quorate_tree_control:job(), pid() | quorate_tree_shortcut:request(),

@@ -13,7 +13,8 @@
          without_a_home_a_directory_must_be_given/1, a_cluster_grows_by_itself/1,
          other_settings_are_passed_on/1, values_as_people_type_them/1,
          misleading_values_are_refused/1, a_missing_value_names_no_zone/1,
-         autostart_may_be_a_string/1, a_release_refuses_local_keys/1, the_grace_has_limits/1]).
+         autostart_may_be_a_string/1, a_release_refuses_local_keys/1, the_grace_has_limits/1,
+         defaults_yield_to_explicit_settings/1]).
 
 -define(NODE, 'w1@127.0.0.1').
 -define(JOURNAL, #{dir => {dir_of, ?NODE}, size => 16777216}).
@@ -55,6 +56,19 @@ the_grace_has_limits(_) ->
     ?assertMatch({ok, #{tree_call_grace := 60000}}, read([{tree_call_grace, 60000}])),
     [?assertMatch({error, "quorate: tree_call_grace is a number of milliseconds" ++ _},
                   read([{tree_call_grace, Ms}])) || Ms <- [60, infinity, 3600001]].
+
+defaults_yield_to_explicit_settings(_) ->
+    Values = fun(Settings) ->
+        {ok, Config} = read(Settings),
+        ok = quorate_setting_values:store(Config),
+        [quorate_setting_values:current(Name) || Name <- [tree_call_grace, tree_retry_timers]]
+    end,
+    ?assertEqual([60000, true], Values([{defaults, "0.13"}])),
+    ?assertEqual([5000, false], Values([{defaults, <<"0.13">>}, {tree_call_grace, 5000},
+                                        {tree_retry_timers, false}])),
+    ?assertEqual([5000, false], Values([])),
+    [?assertMatch({error, "quorate: defaults is \"0.13\"" ++ _}, read([{defaults, Other}]))
+     || Other <- ["0.14", 0.13]].
 
 a_missing_value_names_no_zone(_) ->
     [?assertEqual(read([]), read([Setting]))

@@ -279,9 +279,10 @@ specifications_are_taken_apart(_) ->
     Start = {m, f, [1]},
     Expected = #{start => Start, restart => transient, shutdown => 5000, type => worker},
     ?assertEqual({ok, Expected#{is_untyped => true}}, quorate_spec:parse(Start)),
-    ?assertEqual({ok, Expected}, quorate_spec:parse(#{id => x, start => Start, type => worker})),
+    ?assertEqual({ok, Expected#{has_default_restart => true}},
+                 quorate_spec:parse(#{id => x, start => Start, type => worker})),
     ?assertEqual({ok, Expected#{type := supervisor, shutdown := infinity,
-                                restart := unless_stopped}},
+                                restart := unless_stopped, has_default_restart => true}},
                  quorate_spec:parse(#{start => Start, type => supervisor})),
     ?assertEqual({ok, Expected#{restart := permanent, shutdown := brutal_kill}},
                  quorate_spec:parse({x, Start, permanent, brutal_kill, worker, [m]})).

@@ -9,7 +9,8 @@
 
 load(Vsn) -> load(Vsn, #{}).
 
-%% `edit' changes the code, but not its version. `machine' makes it a gen_statem.
+%% `edit' changes the code, but not its version. `machine' makes it a gen_statem. `declared'
+%% replaces its attribute `vsn'.
 load(Vsn, Options) ->
     Callbacks =
         case Options of
@@ -30,7 +31,8 @@ load(Vsn, Options) ->
                     || maps:get(code_change, Options, true)]
         end,
     Edit = lists:concat(["edit() -> ", maps:get(edit, Options, 0), "."]),
-    Forms = [form(Text, Vsn) || Text <- ["-module(till).", "-vsn(VSN).", Edit | Callbacks]],
+    Declared = maps:get(declared, Options, ["-vsn(VSN)."]),
+    Forms = [form(Text, Vsn) || Text <- ["-module(till)." | Declared] ++ [Edit | Callbacks]],
     {ok, till, Beam} = compile:forms(Forms, [export_all]),
     _ = code:purge(till),
     {module, till} = code:load_binary(till, "till", Beam),
@@ -84,6 +86,8 @@ machine(Vsn, {call, From}, Request, Data) ->
 
 code_change(Vsn, {down, Old}, State) ->
     code_change(Old, Vsn, State);
+code_change(Vsn, Old, State) when Old =:= undefined; Old =:= "1"; Old =:= $1 ->
+    (code_change(Vsn, 1, State))#{conversions := [{Old, Vsn}]};
 code_change(Vsn, Old, #{credit := Credit, conversions := Before} = State) ->
     State#{credit := Credit * unit(Vsn) div unit(Old), conversions := Before ++ [{Old, Vsn}]}.
 

@@ -150,6 +150,12 @@ kill(Pid) ->
     exit(Pid, kill),
     receive {'DOWN', Ref, _, _, _} -> ok end.
 
+with_defaults(Fun) ->
+    ok = application:set_env(quorate, defaults, "0.13"),
+    try Fun()
+    after application:unset_env(quorate, defaults)
+    end.
+
 %% From now on the caller can wait for a text in the log.
 follow_log() ->
     Forward = fun(Event, Pid) -> Pid ! {logged, logger_formatter:format(Event, #{})}, Event end,

@@ -5,6 +5,8 @@
   If it stops trapping exits before then, that signal still ends it.
   A marked exit is deliberate, unless the root was handling the `shutdown` of another process.
   A deliberate exit deletes the tree, unless the root is permanent or its node is stopping.
+  A signal to itself counts only with an explicit `restart`. Without one, the user may expect the
+  restart that any supervisor gives by default.
 
 A linked service may send `shutdown` at any time, and a monitored service may exit with it."""
 import sys
@@ -13,7 +15,8 @@ from collections import namedtuple
 from search import main
 
 BROKEN = ("own_signal_not_traced", "any_signal_counts", "mark_outlives_callback",
-          "passed_signal_counts", "permanent_is_deleted", "deleted_while_stopping")
+          "passed_signal_counts", "permanent_is_deleted", "deleted_while_stopping",
+          "signal_deletes_by_default")
 
 # `mail` has the signals that wait as messages, and `handling` is one of them or "work".
 # `sent`: this callback has signaled itself.
@@ -39,16 +42,18 @@ def callback_steps(s, broken):
     yield "the callback returns", s._replace(
         handling=None, sent=False, mark=s.mark and broken == "mark_outlives_callback")
     yield "it stops with shutdown", exit_with(s._replace(mark=True), broken, is_own_idea)
-    marked = s._replace(sent=True, mark=s.mark or broken != "own_signal_not_traced")
-    yield "it signals itself", signal(marked, broken, is_own_idea)
+    counts = s.restart != "default" or broken == "signal_deletes_by_default"
+    marked = s._replace(sent=True, mark=s.mark or (counts and broken != "own_signal_not_traced"))
+    finishes = is_own_idea and s.restart != "default"
+    yield "it signals itself", signal(marked, broken, finishes)
     yield "it traps exits", s._replace(traps=True)
-    yield "it stops trapping exits", (exit_with(s, broken, is_own_idea) if s.sent
+    yield "it stops trapping exits", (exit_with(s, broken, finishes) if s.sent
                                       else s._replace(traps=False))
 
 
 def steps(s, broken):
     if s.restart is None:
-        for restart in ("transient", "permanent"):
+        for restart in ("default", "transient", "permanent"):
             yield f"the root is {restart}", s._replace(restart=restart)
         return
     if s.fate:
@@ -66,7 +71,7 @@ def steps(s, broken):
 
 
 def wrong(s, _broken):
-    has_finished = s.meant and s.restart == "transient" and not s.stopping
+    has_finished = s.meant and s.restart != "permanent" and not s.stopping
     if s.fate == "deleted" and not has_finished:
         return "the state of a root that hasn't finished is deleted"
     if s.fate == "restarted" and has_finished:

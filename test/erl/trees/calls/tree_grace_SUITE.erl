@@ -13,7 +13,9 @@
 %% More than the default.
 -define(SLOW_MS, 6000).
 
-cases() -> [slow_calls_finish, a_handover_does_not_wait, a_slow_call_keeps_its_tree_awake].
+cases() ->
+    [slow_calls_finish, a_handover_does_not_wait, a_handover_that_is_given_up_cuts_nothing,
+     a_slow_call_keeps_its_tree_awake].
 
 slow_calls_finish(Config) -> on_node(Config, fun() ->
     ok = create(),
@@ -42,6 +44,17 @@ a_handover_does_not_wait(Config) -> on_node(Config, fun() ->
     ok = sys:resume(Wrapper),
     ct_trees:await_log("unanswered 5 s after its timeout (the setting tree_call_grace"),
     ?assertEqual(1, state(a))
+end).
+
+a_handover_that_is_given_up_cuts_nothing(Config) -> on_node(Config, fun() ->
+    ok = create(),
+    Server = begin_slow_call(fun(Slow) -> quorate:call({tree, a}, Slow, #{timeout => 1000}) end),
+    {ok, #{pid := Wrapper}} = quorate:sandbox(tree),
+    ?assertExit({timeout, _}, sys:suspend(Wrapper, 100)),
+    ok = sys:resume(Wrapper),
+    timer:sleep(?SLOW_MS),
+    Server ! go,
+    ?assertEqual({ok, 2}, saved(a, get))
 end).
 
 %% Nobody waits for the reply any more, and a sleep would cut the grace.

@@ -21,7 +21,7 @@ cases() ->
      a_detached_server, a_table, a_table_of_the_wrapper, mail, a_cast,
      a_reading_that_was_discarded, a_missing_hook, the_end_of_work, a_busy_server,
      the_check_finds_a_missed_change, a_crash_report_lacks_the_state,
-     a_checkpoint_frees_the_heap].
+     a_checkpoint_frees_the_heap, an_exempt_read_needs_no_checkpoint].
 
 %% The server. It runs the functions that it gets, and ignores other messages.
 
@@ -58,6 +58,23 @@ reads_encode_nothing(Config) -> on_node(Config, fun() ->
                                        fun() -> call({set, rand:uniform()}) end,
                                        fun ct_trees:save/0])),
     lists:foreach(fun ct_trees:kill/1, Members)
+end).
+
+%% An exempt call that does change the state asks for one, even right after a read.
+an_exempt_read_needs_no_checkpoint(Config) -> on_node(Config, fun() ->
+    create(),
+    Changed = {quorate_checkpoint_scheduler, changed, 1},
+    Count = fun() -> element(2, erlang:trace_info(Changed, call_count)) end,
+    Exempt = fun(Requests) ->
+        settle(),
+        1 = erlang:trace_pattern(Changed, restart, [call_count]),
+        [{ok, _} = quorate:call({tree, []}, Request, #{save => false}) || Request <- Requests]
+    end,
+    1 = erlang:trace_pattern(Changed, true, [call_count]),
+    ?awaitMatch(0, begin Exempt([get]), timer:sleep(700), Count() end),
+    [begin Exempt(Requests), ?awaitMatch(true, Count() > 0) end
+     || Requests <- [[{set, 1}], [get, {set, 2}]]],
+    1 = erlang:trace_pattern(Changed, false, [call_count])
 end).
 
 the_state(Config) -> on_node(Config, fun() ->

@@ -22,7 +22,8 @@ cases() ->
      other_trees_warn, change_code_is_the_conversion, change_code_after_a_save,
      change_code_after_a_debugger, change_code_after_the_restart,
      a_suspended_server_stays, so_do_its_siblings,
-     a_downgrade_restarts_nothing, a_downgrade_may_convert_first,
+     a_downgrade_refuses_calls, what_old_code_did_to_a_new_state_is_not_saved,
+     a_downgrade_may_convert_first, an_appup_needs_a_new_vsn, a_vsn_of_one_character,
      an_adapter_meets_only_its_own_state,
      a_reloader_restarts_nothing, without_code_change_nothing_restarts, restarts_take_turns,
      the_release_handler_walks_all_processes].
@@ -184,22 +185,85 @@ so_do_its_siblings(Config) -> on_node(Config, fun() ->
     assert_converted_in_place(First)
 end).
 
-a_downgrade_restarts_nothing(Config) -> on_node(Config, fun() ->
-    _ = create(?DURABLE),
+a_downgrade_refuses_calls(Config) -> on_node(Config, fun() ->
+    Wrapper = create(?DURABLE),
     ok = ct_till:load(2),
     Pid = call(pid),
+    run_script([]),
+    ok = ct_trees:follow_log(),
     ok = ct_till:load(1),
-    ?assertEqual(Pid, call(pid)),
+    ct_trees:await_log("refuses calls"), % although it is idle
+    ?assertMatch([_], not_converted()),
+    ?assertExit({{not_carried, [#{reason := old_code}]}, _}, call({add, 1})),
+    ?assertExit({{not_carried, _}, _}, gen_server:call(Wrapper, {add, 1}, ?MS)),
+    ?assertMatch({error, {not_carried, _}}, quorate:call({tree, []}, {add, 1}, #{save => false})),
+    gen_server:cast(?TILL, {add, 1}),
+    gen_server:cast(Wrapper, {add, 1}),
     ?assertEqual([old_code], hints()),
+    ?assert(is_process_alive(Pid)),
     true = ct_trees:sleep(),
     ok = ct_till:load(2),
     ?assertEqual({5.0, [{1, 2}]}, seen()),
     Next = call(pid),
     ok = ct_till:load(1),
-    ok = change_code(Next, 2),
+    ?assertExit(_, call(pid)),
+    ok = change_code(?TILL, 2),
     ?assertEqual(Next, call(pid)),
+    ?awaitMatch([], not_converted()),
     _ = cycle(),
     ?assertEqual({5.0, [{1, 2}, {2, 1}]}, seen())
+end).
+
+%% Not even if the newer code is back before the next save.
+what_old_code_did_to_a_new_state_is_not_saved(Config) -> on_node(Config, fun() ->
+    [begin
+         _ = create(Tree, #{}, 2),
+         Pid = call(pid),
+         save(),
+         ok = ct_till:load(1),
+         Pid ! {add, 1},
+         _ = sys:get_state(Pid),
+         ?assertMatch({error, _}, quorate:call({tree, []}, euros, #{save => true, timeout => ?MS})),
+         ok = ct_till:load(2),
+         _ = quorate:retry_sandbox(tree),
+         _ = quorate:checkpoint_now(tree),
+         ?awaitMatch({ok, _}, quorate:await_sandbox(tree)),
+         ct_trees:lose(),
+         ?assertEqual({Tree, {5.0, []}}, {Tree, seen()})
+     end || Tree <- [?DURABLE, #{}]]
+end).
+
+an_appup_needs_a_new_vsn(Config) -> on_node(Config, fun() ->
+    Without = #{declared => []},
+    Advanced = [{code_change, up, [{till, []}]}],
+    _ = create(?DURABLE, Without),
+    ok = ct_trees:follow_log(),
+    ok = ct_till:load(1, Without#{edit => 1}),
+    run_script([]),
+    ?assertEqual([], not_converted()),
+    ok = ct_till:load(2, Without),
+    run_script(Advanced),
+    ct_trees:await_log("Give the module a higher -vsn"),
+    ?assertMatch([_], not_converted()),
+    ok = application:set_env(quorate, health_accepts, #{till => [code_change]}),
+    ?assertEqual([], not_converted()),
+    ok = application:unset_env(quorate, health_accepts),
+    ok = ct_till:load(2, #{declared => ["-vsn(1000)."]}),
+    run_script(Advanced),
+    ?assertEqual({5.0, [{undefined, 2}]}, seen()),
+    ?assertEqual([], not_converted())
+end).
+
+a_vsn_of_one_character(Config) -> on_node(Config, fun() ->
+    Upgrade = fun() ->
+        _ = create(?DURABLE, #{declared => ["-vsn(\"1\")."]}),
+        ok = ct_till:load(2, #{declared => ["-vsn(\"2\")."]}),
+        seen()
+    end,
+    ok = ct_trees:follow_log(),
+    ?assertEqual({5.0, [{$1, 2}]}, Upgrade()),
+    ct_trees:await_log("may have been declared as -vsn(\"1\")"),
+    ?assertEqual({5.0, [{"1", 2}]}, ct_trees:with_defaults(Upgrade))
 end).
 
 %% This is the order of a relup.
@@ -320,9 +384,11 @@ init(Children) -> {ok, {#{}, Children}}.
 
 create(Tree) -> create(Tree, #{}).
 
-create(Tree, Options) ->
+create(Tree, Options) -> create(Tree, Options, 1).
+
+create(Tree, Options, Vsn) ->
     ok = ct_trees:remove(),
-    ok = ct_till:load(1, Options),
+    ok = ct_till:load(Vsn, Options),
     Wrapper = ct_trees:create(ct_till:child(tree), #{tree => Tree}),
     ok = call({add, 5}),
     Wrapper.
@@ -338,6 +404,16 @@ hints() ->
     save(),
     [Reason || #{reason := Reason} <- ct_trees:info(hints),
                Reason =:= new_code orelse Reason =:= old_code].
+
+%% The instructions of an appup, after its modules have been loaded.
+run_script(Script) ->
+    {ok, _} = release_handler_1:eval_script(Script, [], [], [], []),
+    ok = quorate_tree_runtime:await_trace(self()),
+    sys:get_state(quorate_tree_code_changes).
+
+not_converted() ->
+    [Note || #{name := trees_not_converted} = Note
+                 <- map_get(notes, quorate:perform_health_check())].
 
 change_code(Server, Old) ->
     ok = sys:suspend(Server),

@@ -19,6 +19,7 @@
 
 cases() ->
     [a_signal_to_itself_ends_a_root, a_signal_to_itself_ends_a_child, other_signals_delete_nothing,
+     without_a_restart_that_signal_restarts, a_child_that_finishes_at_once_has_started,
      a_stopping_node_deletes_nothing, a_poller_reconnects, a_state_machine_reconnects,
      a_poller_reconnects_after_a_sleep, an_endless_outage_is_noted, a_countdown_stops_once,
      an_only_timer_stops_once, a_doubtful_poller_can_be_resent,
@@ -38,6 +39,36 @@ a_signal_to_itself_ends_a_root(Config) -> on_node(Config, fun() ->
          ?assertEqual({Restart, []}, {Restart, flush()})
      end || Restart <- [transient, temporary, permanent], Function <- [exit, exit_signal],
             erlang:function_exported(erlang, Function, 2)]
+end).
+
+without_a_restart_that_signal_restarts(Config) -> on_node(Config, fun() ->
+    [begin
+         create(maps:merge(maps:with([id, start], ct_waiter:child(a)), Type), ?DURABLE),
+         {ok, ok} = saved([], [{keep, x, {value, 1}}]),
+         a ! {do, close, [signal_self(exit)]},
+         seen(a, close),
+         ?awaitMatch({ok, 1}, saved([], {get, x})),
+         a ! {do, close, [{exit, shutdown}]},
+         seen(a, close),
+         await_status(tree, not_found)
+     end || Type <- [#{}, #{type => worker}]]
+end).
+
+%% The start waits for the `handle_continue', so this is the order that is otherwise a race.
+a_child_that_finishes_at_once_has_started(Config) -> on_node(Config, fun() ->
+    {ok, Supervisor} = quorate_supervisor:start_link(#{name => jobs, registry => quorate_tree,
+                                                       prefix => "job:",
+                                                       key => fun(_) -> "job:1" end,
+                                                       tree => #{durable => true}}),
+    Start = fun(Reason) ->
+        Child = ct_plant:server(job, {continue, fun() -> exit(Reason) end}),
+        Result = quorate_supervisor:start_child(jobs, Child#{restart => transient}),
+        await_status("job:1", not_found),
+        Result
+    end,
+    [?assertMatch({_, {ok, Pid}} when is_pid(Pid), {Reason, Start(Reason)})
+     || Reason <- [normal, shutdown, {shutdown, done}]],
+    ok = gen_server:stop(Supervisor)
 end).
 
 a_signal_to_itself_ends_a_child(Config) -> on_node(Config, fun() ->

@@ -127,7 +127,11 @@ a_check_can_spare_other_trees(Config) -> on_node(Config, fun() ->
     [?assertMatch({ok, _}, quorate_tree:check(sender(Send), Options, fun(_) -> ok end))
      || Send <- sends(), Options <- [[{other_trees, false}, {durable, true}],
                                      #{other_trees => false, tree => true}]],
+    Check = fun(Options) -> quorate_tree:check(sender(hd(sends())), Options, fun(_) -> ok end) end,
+    ?assertMatch({ok, _}, ct_trees:with_defaults(fun() -> Check([]) end)),
     ?assertEqual(0, gen_server:call({via, quorate_tree, tree}, get, ?MS)),
+    ?assertMatch({ok, _}, ct_trees:with_defaults(fun() -> Check([{other_trees, true}]) end)),
+    ?awaitMatch(true, state([]) > 0),
     ?assertEqual({error, {badarg, other_trees}},
                  quorate_tree:check(server(root, 0), #{other_trees => no}, fun(_) -> ok end))
 end).

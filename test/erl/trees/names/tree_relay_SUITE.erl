@@ -16,7 +16,44 @@
 cases() ->
     [an_acknowledged_stop_is_final, a_new_specification_decides_the_end, a_loss_undoes_a_stop,
      an_unanswered_call_is_not_repeated, returned_calls_keep_their_order,
-     a_lost_tree_is_not_absent, a_durable_stop_is_final, going_back_undoes_the_end].
+     a_lost_tree_is_not_absent, a_durable_stop_is_final, going_back_undoes_the_end,
+     a_relay_ends_with_its_child, a_child_without_a_key_has_its_name].
+
+%% But not with a restart of that child or of its tree.
+a_relay_ends_with_its_child(Config) -> on_node(Config, fun() ->
+    ct_trees:create([ct_plant:dynamic(guests, transient)], #{tree => #{durable => true}}),
+    [Early, Late, Crashing] =
+        [begin
+             {ok, _} = ct_trees:call(guests, {start_child, [{via, quorate_tree, {tree, Key}}, 0]}),
+             quorate_tree:whereis_name({tree, Key})
+         end || Key <- [early, late, crashing]],
+    Leave = fun(Relay) ->
+        Ref = monitor(process, Relay),
+        ok = gen_server:call(Relay, {stop, normal}, 30000),
+        receive {'DOWN', Ref, _, _, Reason} -> Reason after 15000 -> stays end
+    end,
+    %% A crash during the next call would roll the tree back.
+    Inside = {ask, fun(_) -> self() end},
+    Crashed = gen_server:call(Crashing, Inside, 30000),
+    exit(Crashed, kill),
+    ?awaitMatch(true,
+                try gen_server:call(Crashing, Inside, 30000) =/= Crashed catch exit:_ -> false end),
+    ?assertEqual(normal, Leave(Early)),
+    ct_trees:cycle(),
+    ?assertEqual(normal, Leave(Late)),
+    ?assertEqual(1, gen_server:call(Crashing, add, 30000))
+end).
+
+a_child_without_a_key_has_its_name(Config) -> on_node(Config, fun() ->
+    {ok, Supervisor} = quorate_supervisor:start_link(#{name => rooms, registry => quorate_tree,
+                                                       prefix => "room:"}),
+    {ok, _} = quorate_supervisor:start_child(rooms, ct_plant:server(room, 7)),
+    Name = {via, quorate_supervisor, {rooms, 7}},
+    ?assertEqual(8, gen_server:call(Name, add, 30000)),
+    ?assertEqual(9, gen_server:call(quorate_supervisor:whereis_name({rooms, 7}), add, 30000)),
+    ok = quorate_supervisor:terminate_child(rooms, 7),
+    ok = gen_server:stop(Supervisor)
+end).
 
 an_acknowledged_stop_is_final(Config) -> on_node(Config, fun() ->
     Call = {gen_server, call, [?ROOT, {stop, normal}]},

@@ -91,8 +91,9 @@ sigterm_cuts_the_grace(Config) ->
 
 worker(Name, Config) ->
     Worker = ct_crowd:worker(Name, ?config(members, Config), #{memory => 4096}, [], Config),
+    %% `defaults' turns `tree_retry_timers' on, also in isolation.
     ok = on(Worker, fun() ->
-        application:set_env([{quorate, [{tree_retry_timers, true}, {tree_call_grace, ?HOUR}]}])
+        application:set_env([{quorate, [{defaults, "0.13"}, {tree_call_grace, ?HOUR}]}])
     end),
     Worker.
 
