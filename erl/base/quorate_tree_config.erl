@@ -6,7 +6,7 @@
 -module(quorate_tree_config).
 
 -export([check/1, is_valid/0, rules/0]).
--export([hints/0, check_accepts/1, accepts/2]).
+-export([hints/0, new_hints/0, check_accepts/1, accepts/2]).
 -export([default_call_grace/0]).
 
 -export_type([rules/0, field/0, hint/0, accepted/0]).
@@ -16,7 +16,8 @@
 -type field() :: [term(), ...].
 -type hint() :: start_effect | founder | pid_handed_out | monotonic_time | outside_table
               | local_registry | ignored_down | state_from_database | terminate_effect | pg_monitor
-              | anonymous_function.
+              | anonymous_function | unsaved_cast | missed_broadcast | interrupted_work
+              | local_storage | called_by_pid | looked_up_pid | duplicate_child.
 -type accepted() :: #{module() => [hint()]}.
 
 -spec check(term()) -> {ok, rules()} | {error, string()}.
@@ -50,7 +51,14 @@ default_call_grace() -> map_get(implied, quorate_setting_table:row(tree_call_gra
 -spec hints() -> [hint(), ...].
 hints() ->
     [start_effect, founder, pid_handed_out, monotonic_time, outside_table, local_registry,
-     ignored_down, state_from_database, terminate_effect, pg_monitor, anonymous_function].
+     ignored_down, state_from_database, terminate_effect, pg_monitor, anonymous_function
+     | new_hints()].
+
+%% @doc These reach `advice' and `strict_trees' only with the setting `defaults'.
+-spec new_hints() -> [hint(), ...].
+new_hints() ->
+    [unsaved_cast, missed_broadcast, interrupted_work, local_storage, called_by_pid, looked_up_pid,
+     duplicate_child].
 
 %% @doc Checks the setting `tree_accepts'.
 -spec check_accepts(term()) -> {ok, accepted()} | {error, string()}.

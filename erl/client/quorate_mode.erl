@@ -5,7 +5,7 @@
 -module(quorate_mode).
 
 -export([facts/0, is_local_or_development/0, is_release/0, runs_mix/0, is_mix_prod/0]).
--export([choose/2, can_call/0, address/1]).
+-export([is_development/0, choose/2, can_call/0, address/1]).
 -export([expect_name/1, await_member/1, put_obstacle/1, obstacle/0]).
 
 -export_type([facts/0]).

@@ -23,7 +23,7 @@
 -define(SIBLINGS_MAX, 50).
 -define(WAITS_MAX, 20).
 -define(ADVICE_MAX, 10).
--define(ADVICE_BYTES, 1200).
+-define(ADVICE_BYTES, 1500).
 -define(STATES_MAX, 20).
 -define(STATE_BYTES, (1 bsl 20)).
 -define(STATES_MS, 1000).
@@ -71,8 +71,11 @@ show(Description, Detail) ->
         #{children := Children, not_carried := NotCarried, set_aside := SetAside,
           rollbacks := Rollbacks} = Description,
         Restarts = lists:sum([count(map_get(restarts, Child)) || Child <- Children]),
-        [Timers, Monitors, Hints, Advice] = [maps:get(Key, Description, [])
-                                             || Key <- [timers, monitors, hints, advice]],
+        [Timers, Monitors, Hints] = [maps:get(Key, Description, [])
+                                     || Key <- [timers, monitors, hints]],
+        Advice = lists:sort(fun(#{module := A}, #{module := B}) -> A =< B end,
+                            maps:get(advice, Description, [])
+                            ++ maps:get(more_advice, Description, [])),
         Soonest = lists:sort(fun(#{at := A}, #{at := B}) -> A =< B end, Timers),
         #{children => children(Children, Detail),
           timers => [timer(Row, Detail) || Row <- lists:sublist(Soonest, ?WAITS_MAX)],

@@ -43,13 +43,13 @@ reach(AnyId) ->
     end.
 
 %% @doc Returns a function by which any process can add or refute a finding of the caller's check.
--spec recorder() -> fun(({module(), Reason :: atom(), Evidence :: map() | refuted}) -> ok).
+-spec recorder() -> fun(({module(), Reason :: term(), Evidence :: map() | refuted}) -> ok).
 recorder() ->
     Check = own(),
     fun(Finding) -> record(Finding, Check) end.
 
 %% @doc Returns the first finding for each module and reason.
--spec findings() -> [{module(), Reason :: atom(), Evidence :: map()}].
+-spec findings() -> [{module(), Reason :: term(), Evidence :: map()}].
 findings() ->
     [{Module, Reason, Evidence}
      || {{Module, Reason}, Evidence} <- ets:tab2list((own())#check.findings)].

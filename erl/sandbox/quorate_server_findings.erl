@@ -10,7 +10,7 @@
 -behaviour(gen_server).
 
 -export([new/0, start_link/0, report/3, clear/2, summary/0]).
--export([put_waiting/3, list/1]).
+-export([put_waiting/3, list/1, log_hints_soon/1]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 
 -export_type([kind/0]).
@@ -27,6 +27,7 @@
 -define(ENTRIES_MAX, 10000).
 -define(EXAMPLES, 3).
 -define(CHECK_MS, 1000).
+-define(HINTS_MS, 300).
 -define(CHECKED_MAX, 200).
 %% For a sleeping server. Twice the longest pause of a failing timer.
 -define(KEEP_MS, 7200000).
@@ -113,6 +114,12 @@ put_waiting(Id, Epoch, Count) ->
 -spec list(kind()) -> [{quorate:id(), binary() | pos_integer()}].
 list(Kind) -> ets:select(table(Kind), [{{'$1', '$2', '_', '_'}, [], [{{'$1', '$2'}}]}]).
 
+%% @doc A start often shows several hints about a module, and they belong into one warning.
+-spec log_hints_soon(ModuleName :: binary()) -> ok.
+log_hints_soon(Name) ->
+    _ = erlang:send_after(?HINTS_MS, ?MODULE, {log_hints, Name}),
+    ok.
+
 %% @doc Returns the keys for a keep-alive: for each problem the number of servers, and the first
 %% ids with their reasons.
 -spec summary() -> #{Finding :: atom() => {pos_integer(), [{quorate:id(), binary()}]}}.
@@ -142,6 +149,9 @@ handle_info(check, #{} = Positions) ->
     Next = [{Kind, check(table(Kind), maps:get(Kind, Positions, <<>>), ?CHECKED_MAX)}
             || Kind <- maps:keys(kinds())],
     {noreply, check_later(maps:from_list(Next))};
+handle_info({log_hints, Name}, Positions) ->
+    ok = quorate_tree_hint_table:log(Name),
+    {noreply, Positions};
 handle_info(_, Positions) ->
     {noreply, Positions}.
 

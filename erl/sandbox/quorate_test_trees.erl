@@ -50,13 +50,9 @@ hinted(Id, Hint) ->
         false -> log
     end.
 
-%% @doc Returns the messages about the trees that {@link created_in/1} lists, or about all.
--spec hints(Scope :: binary() | '_') -> [binary()].
-hints(Scope) ->
-    Hints = [Hint || is_testing(), [Hint] <- ets:match(?HINTS, {Scope, '$1'}),
-                     not quorate_tree_hint_table:is_cleared(Hint)],
-    Firsts = lists:uniq(fun(Hint) -> maps:with([name, reason], Hint) end, Hints),
-    lists:sort([Message || #{message := Message} <- Firsts]).
+%% @doc Returns a message for each module in the trees that {@link created_in/1} lists.
+-spec hints(Scope :: binary()) -> [binary()].
+hints(Scope) -> messages(lists:filter(fun quorate_tree_hint_table:is_advice/1, open(Scope))).
 
 %% @doc Returns true if hints weren't held before.
 -spec hold_hints() -> boolean().
@@ -65,7 +61,7 @@ hold_hints() -> ets:insert_new(?MODULE, {holds_hints}).
 %% @doc Returns the messages of the suite that has ended, once.
 -spec release_hints() -> [binary()].
 release_hints() ->
-    Messages = hints('_'),
+    Messages = messages(open('_')),
     _ = is_testing() andalso ets:delete(?MODULE, holds_hints)
         andalso ets:delete_all_objects(?HINTS),
     Messages.
@@ -83,6 +79,15 @@ is_testing() ->
     whereis('Elixir.ExUnit.Server') =/= undefined andalso ets:whereis(?MODULE) =/= undefined.
 
 %% Internals
+
+open(Scope) ->
+    [Hint || is_testing(), [Hint] <- ets:match(?HINTS, {Scope, '$1'}),
+             not quorate_tree_hint_table:is_cleared(Hint)].
+
+messages(Hints) ->
+    Firsts = lists:uniq(fun(Hint) -> maps:with([name, reason], Hint) end, Hints),
+    Modules = maps:groups_from_list(fun(#{name := Name}) -> Name end, Firsts),
+    [quorate_tree_hint_text:together(Own) || {_, Own} <- lists:sort(maps:to_list(Modules))].
 
 linked_below(Pid) ->
     Links = case process_info(Pid, links) of

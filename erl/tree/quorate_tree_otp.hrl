@@ -23,6 +23,7 @@
 -define(REGISTRY_SUPERVISOR, 'Elixir.Registry.Supervisor').
 -define(REGISTRY_PARTITION, 'Elixir.Registry.Partition').
 -define(TASK_SUPERVISOR, 'Elixir.Task.Supervisor').
+-define(QUERY_MODULE, 'Elixir.Ecto.Repo.Queryable').
 %% It calls the handlers of the log, in the process that logs. Its arity depends on the release.
 -define(LOG_FUNCTION, {logger_backend, log_allowed}).
 -define(IS_REPORTER(Module, Name),

@@ -16,7 +16,7 @@
                | changed | blocked | message_set_aside | {has_work | cannot_save, boolean()}
                | {starts_slowly, boolean()} | {init_skipped, binary()} | {too_new, [module()]}
                | {hint, Name :: binary(), quorate_tree_config:hint(), Code :: binary(),
-                  Short :: binary(), Message :: binary()}
+                  Short :: binary(), Message :: binary(), IsNew :: boolean()}
                | {hint_cleared, Name :: binary(), quorate_tree_config:hint()}
                | quorate_tree_report:summary().
 
@@ -107,8 +107,9 @@ note(Id, {too_new, []}) ->
 note(Id, {too_new, [Module | _]}) ->
     Text = io_lib:format("~0tp was loaded with a lower vsn than its state has", [Module]),
     finding(Id, too_new, unicode:characters_to_binary(Text));
-note(Id, {hint, Name, Reason, Code, Short, Message}) ->
+note(Id, {hint, Name, Reason, Code, Short, Message, IsNew}) ->
     Hint = #{name => binary:copy(Name), reason => Reason, code => binary:copy(Code),
+             is_new => IsNew,
              short => binary:copy(quorate_untrusted:text(Short, 255)),
              message => binary:copy(quorate_untrusted:text(Message, byte_size(Message)))},
     add_hint(Id, Hint, {isolated, self()});
@@ -134,10 +135,10 @@ note(Id, {NotCarried, SetAside, LeftOut, Wake, FailingTimer}) ->
 %% @doc On the worker: keeps a hint for health, and logs it if it is new.
 -spec add_hint(quorate:id(), quorate_tree_hint_table:hint(), quorate_tree_hint_table:source()) ->
           ok.
-add_hint(Id, #{message := Message} = Hint, Source) ->
+add_hint(Id, #{name := Name} = Hint, Source) ->
     case {quorate_tree_hint_table:add(Hint, Source, Id), quorate_test_trees:hinted(Id, Hint)} of
         {true, log} ->
-            logger:warning("quorate: hint for tree ~ts: ~ts", [quorate_log:text(Id), Message]);
+            log_hints(Name, map_get(is_new, Hint) orelse quorate_setting_values:has_defaults());
         _ ->
             ok
     end.
@@ -182,6 +183,10 @@ processes(_) ->
     [].
 
 %% Internals
+
+%% A test of 0.12 may look for its hint in the log at once.
+log_hints(Name, true) -> quorate_server_findings:log_hints_soon(Name);
+log_hints(Name, false) -> quorate_tree_hint_table:log(Name).
 
 written({ok, #{version := Version}}) -> {ok, Version};
 written({error, Reason}) -> {error, Reason}.

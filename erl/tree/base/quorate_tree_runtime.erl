@@ -6,7 +6,7 @@
 
 -export([spawned/1, is_task_supervisor/0, is_registry/1, callers/1, in_dictionary/2]).
 -export([living_ancestor/1]).
--export([spawned_server/1, hide_registration/3, await_trace/1]).
+-export([spawned_server/1, spawned_unlinked_server/1, hide_registration/3, await_trace/1]).
 -export([send_interval/3, cancel_timer/2]).
 -export([vm/0, is_resource/1, socket/1, monitor_socket/1, tls_sockets/0, closed_port/0]).
 -export([is_async/1]).
@@ -54,6 +54,15 @@ spawned_server({proc_lib, init_p, [Parent, Ancestors, gen, init_it, [Behaviour |
     {Module, [Parent | Ancestors]};
 spawned_server(_) ->
     none.
+
+-spec spawned_unlinked_server({module(), atom(), [term()]}) -> {ok, module()} | error.
+spawned_unlinked_server({proc_lib, init_p, [_, _, gen, init_it, [_, _, self | _]]} = Call) ->
+    case spawned_server(Call) of
+        {Module, _} -> {ok, Module};
+        none -> error
+    end;
+spawned_unlinked_server(_) ->
+    error.
 
 -spec is_task_supervisor() -> boolean().
 is_task_supervisor() -> get('$initial_call') =:= {supervisor, ?TASK_SUPERVISOR, 1}.

@@ -28,9 +28,6 @@
 -define(LOOKUPS, [{erlang, whereis}, {global, whereis_name}]).
 -define(IS_LOOKUP(Name), (Name =:= whereis orelse Name =:= whereis_name orelse Name =:= lookup)).
 -define(DRIVERS, ["Ecto", "DBConnection", "Postgrex", "MyXQL", "Tds", "Mongo"]).
--define(QUERIES, 'Elixir.Ecto.Repo.Queryable').
--define(READS, [all, all_by, one, 'one!', get, 'get!', get_by, 'get_by!', reload, 'reload!',
-                aggregate, 'exists?']).
 -define(LIST_MAX, 1000).
 
 -spec start() -> pid().
@@ -74,13 +71,13 @@ ask(Request, Observer) ->
     end.
 
 patterns() ->
-    _ = code:ensure_modules_loaded([quorate_tree_local_keys, 'Elixir.Registry', ?QUERIES]),
+    _ = code:ensure_modules_loaded([quorate_tree_local_keys, 'Elixir.Registry', ?QUERY_MODULE]),
     Caller = [{'_', [], [{message, {caller}}]}],
     for([{erlang, monotonic_time}, {erlang, is_process_alive} | ?SETTINGS ++ ?STARTS ++ ?LOOKUPS],
         quorate_tree_trace:arguments())
         ++ for([{quorate_tree_local_keys, holder}], [{[{key, '_', '_'}], [], []}])
         ++ quorate_tree_trace:reporters()
-        ++ for([{?QUERIES, Name} || Name <- ?READS], [{'_', [], [{exception_trace}]}])
+        ++ quorate_tree_trace:queries()
         ++ for(?CLOCKS, Caller)
         ++ quorate_tree_trace:local_data().
 
@@ -195,8 +192,8 @@ note(Event, Own) when element(3, Event) =:= call, element(2, element(4, Event)) 
     Own#{terminates => true};
 note({_, _, call, {Module, Name, _}, _}, Own) when ?IS_REPORTER(Module, Name) ->
     Own#{skips => {Module, Name}}; % its handlers read settings and clocks, and send messages
-note({_, _, call, {?QUERIES, Name, _}, _}, Own) ->
-    Own#{skips => {?QUERIES, Name}}; % its messages only fetch a connection for a read
+note({_, _, call, {?QUERY_MODULE, Name, _}, _}, Own) ->
+    Own#{skips => {?QUERY_MODULE, Name}}; % its messages only fetch a connection for a read
 note({_, _, call, {pg, Name, _}, {_, {quorate_tree_subscriptions, _, _}}, _}, Own) ->
     Own#{skips => {pg, Name}}; % Quorate itself leaves or joins the group
 note({_, _, call, {pg, leave, _}, _, _}, #{terminates := true} = Own) ->

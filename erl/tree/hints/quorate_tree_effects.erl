@@ -1,21 +1,22 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc Finds in the trace of one tree what a move would repeat or break. Only one-way effects
-%% count, because a trace can't tell whether a call reads or writes.
+%% count, because a trace can't tell whether a call reads or writes. It knows what each process is
+%% doing, so it also asks quorate_tree_risks.
 -module(quorate_tree_effects).
 
--export([new/1, of_crash/2, add/2, key/1, has_tasks/1]).
+-export([new/1, of_crash/2, add/2, has_tasks/1]).
 
--export_type([effects/0, verdict/0]).
+-export_type([effects/0]).
 
 -include("../quorate_tree.hrl").
 -include("../quorate_tree_otp.hrl").
 
 -dialyzer({no_improper_lists, sent/4}).
 
--type verdict() :: quorate_tree_hints:finding() | {module(), start_effect, refuted}.
 %% The part of this server's start that has led to what a process is doing.
 -type cause() :: {Server :: pid(), quorate_tree_hint_text:evidence()}.
+-type starter() :: {Server :: pid(), quorate_tree_hint_text:evidence()}.
 
 %% A server is `early' from the end of `init' until it has its hook. Then nothing shows which
 %% callback runs, so `mail' and `listens' tell what it can be.
@@ -24,18 +25,27 @@
                 doing = work :: cause() | early | work | terminate,
                 until = infinity :: integer() | infinity, % the end of a task's start, nanoseconds
                 mail = [] :: [cause() | work],        % of the messages that the tree has sent it
+                mailed = [] :: [quorate_tree_hint_text:callback()], % that get those messages
                 listens = false :: boolean(),         % it has a timer or a subscription
                 is_late = false :: boolean(),         % a running tree has started it
                 muted = 0 :: non_neg_integer(),       % its depth in the logger and in telemetry
                 lookup = none :: {registry, atom()} | aliased | none,
+                callback = #{} :: quorate_tree_hint_text:evidence(),
+                %% The messages of `after_start', and those that it has yet to handle.
+                after_start = [] :: [quorate_tree_hint_text:callback()],
+                due = [] :: [Key :: term()],
+                cures = none :: term() | none, % it handles that one of them
+                starter = none :: starter() | none,   % of itself, or of a supervisor's next child
                 guard = unknown :: works | no_name | adapter | unknown,
-                marks = [] :: [asked | after_start | restored | hooked]}).
+                marks = [] :: [asked | restored | hooked]}).
 
 -record(effects, {leader :: pid() | none,
                   actors = #{} :: #{pid() => #actor{}},
-                  causes = #{} :: #{Key :: term() => cause()}, % of messages, by `key/1'
-                  held = [] :: [{Server :: pid(), quorate_tree_config:hint(), map()}],
-                  told = [] :: [{module(), quorate_tree_config:hint()}],
+                  causes = #{} :: #{Key :: term() => cause()}, % of messages, by their keys
+                  held = [] :: [{Server :: pid(), quorate_tree_config:hint() | cure, term()}],
+                  told = [] :: [{module(), quorate_tree_config:hint(), IsNew :: boolean() | cured}],
+                  risks = quorate_tree_risks:new() :: quorate_tree_risks:risks(),
+                  is_extended = false :: boolean(), % 0.12 would have ended the watch
                   is_complete = true :: boolean()}).
 
 -opaque effects() :: #effects{}.
@@ -56,8 +66,15 @@ of_crash(Pid, Module) ->
 
 %% @doc What a server has done is held until `started' names it, so fresh children get no hint.
 %% After `incomplete' events are missing.
--spec add(TraceMessage :: tuple() | {started, [{pid(), module(), atom()}]} | incomplete,
-          effects()) -> {[verdict()], effects()}.
+-spec add(TraceMessage :: tuple() | {started, [{pid(), module(), atom()}]} | incomplete | extended
+          | {unmatched, [{pid(), module()}]}, effects()) ->
+          {[quorate_tree_hints:verdict()], effects()}.
+add(extended, Effects) ->
+    {[], Effects#effects{is_extended = true}};
+add({trace_ts, _, extended, _}, Effects) ->
+    add(extended, Effects);
+add({unmatched, Children}, Effects) ->
+    verdicts(lists:foldl(fun unmatched/2, Effects, Children));
 add(incomplete, Effects) ->
     {[], Effects#effects{is_complete = false}};
 add({started, Servers}, Before) ->
@@ -69,16 +86,11 @@ add({started, Servers}, Before) ->
     {lists:usort([{Module, start_effect, refuted}
                   || Effects#effects.is_complete, {Pid, Module, _} <- Servers,
                      has_mark(restored, actor(Pid, Effects)),
-                     not lists:member({Module, start_effect}, Told)]) ++ Verdicts, Effects};
+                     not lists:member({Module, start_effect, false}, Told)]) ++ Verdicts, Effects};
 add(Event, Effects) ->
     Pid = element(2, Event),
-    verdicts(event(Event, Pid, in_time(element(tuple_size(Event), Event), actor(Pid, Effects)),
-                   Effects)).
-
-%% @doc Returns what identifies a message. Only the reference of a task's result is known before.
--spec key(Message :: term()) -> reference() | integer().
-key({Ref, _}) when is_reference(Ref) -> Ref;
-key(Message) -> erlang:phash2(Message).
+    Actor = in_time(element(tuple_size(Event), Event), actor(Pid, Effects)),
+    verdicts(event(Event, Pid, Actor, with_risks(Event, Actor, Effects))).
 
 %% @doc Returns whether a task of a start still runs, and its effects would count.
 -spec has_tasks(effects()) -> boolean().
@@ -124,10 +136,13 @@ event({_, _, spawned, Parent, Call, Now}, Pid, _, Effects) ->
     put_actor(Pid, case quorate_tree_runtime:spawned_server(Call) of
                        {Module, _} ->
                            #actor{server = Pid, module = Module, doing = {Pid, #{during => init}},
-                                  is_late = has_mark(hooked, Starter)};
+                                  is_late = has_mark(hooked, Starter), callback = in(init),
+                                  starter = starter(Starter)};
                        none ->
                            task(Starter, Now)
                    end, Effects);
+event({_, _, exit, _, _}, Pid, #actor{server = Server}, Effects) when Server =/= Pid ->
+    Effects#effects{actors = maps:remove(Pid, Effects#effects.actors)};
 event(_, _, #actor{server = none}, Effects) ->
     Effects;
 event({_, _, call, {Module, Name, _}, _}, Pid, #actor{muted = Depth} = Actor, Effects)
@@ -141,9 +156,9 @@ event(_, _, #actor{muted = Depth}, Effects) when Depth > 0 ->
 event({_, _, call, {quorate_tree_trace, mark, _}, Mark, _}, Pid, Actor, Effects) ->
     marked(Mark, Pid, Actor, Effects);
 event({_, _, call, {proc_lib, init_ack, _}, _, _}, Pid, #actor{server = Pid} = Actor, Effects) ->
-    put_actor(Pid, Actor#actor{doing = early}, Effects);
+    put_actor(Pid, Actor#actor{doing = early, callback = #{}}, Effects);
 event({_, _, call, {_, terminate, _}, crashed, _}, Pid, Actor, Effects) ->
-    put_actor(Pid, Actor#actor{doing = terminate}, Effects);
+    put_actor(Pid, Actor#actor{doing = terminate, callback = in(terminate)}, Effects);
 event({_, _, End, {_, terminate, _}, _, _}, Pid, Actor, Effects)
   when End =:= return_from; End =:= exception_from ->
     put_actor(Pid, Actor#actor{doing = work}, Effects);
@@ -163,12 +178,14 @@ event({_, _, return_from, {?TASK_SUPERVISOR, _, _}, Result, Now}, _, Actor, Effe
         _ -> Effects
     end;
 event({_, _, send, Message, To, _}, _, Actor, Effects) ->
-    sent(Message, quorate_tree_events:process(To), Actor, Effects);
+    Receiver = quorate_tree_events:process(To),
+    sent(Message, Receiver, Actor, note_request(Message, Receiver, Actor, Effects));
 event(Event, Pid, Actor, Effects) ->
     called(Event, Pid, Actor, Effects).
 
 task(#actor{server = Server, module = Module, until = Until} = Parent, Now) ->
-    Task = #actor{server = Server, module = Module, muted = Parent#actor.muted},
+    Task = #actor{server = Server, module = Module, muted = Parent#actor.muted,
+                  callback = where(Server, Parent), cures = Parent#actor.cures},
     case doing(Parent) of
         {_, #{during := During}} = Cause when ?IS_CAUSE(During) ->
             Task#actor{doing = Cause, until = min(Until, Now + ?TASKS_NS)};
@@ -178,15 +195,25 @@ task(#actor{server = Server, module = Module, until = Until} = Parent, Now) ->
             Task#actor{doing = Doing}
     end.
 
-marked({handles, Key}, Pid, Actor, #effects{causes = Causes} = Effects) ->
+marked({handles, none}, Pid, Actor, Effects) ->
+    add_mark(hooked, Pid, Actor#actor{doing = work, callback = #{}, cures = none}, Effects);
+marked({handles, OfStart, Key, Callback}, Pid, Actor, #effects{causes = Causes} = Effects) ->
     Doing = case has_mark(restored, Actor) of
                 true -> work;
-                false -> maps:get(Key, Causes, work)
+                false -> maps:get(OfStart, Causes, work)
             end,
-    add_mark(hooked, Pid, Actor#actor{doing = Doing},
-             Effects#effects{causes = maps:remove(Key, Causes)});
-marked({after_start, Key}, Pid, Actor, #effects{causes = Causes} = Effects) ->
-    add_mark(after_start, Pid, Actor, Effects#effects{causes = maps:remove(Key, Causes)});
+    Cures = case lists:member(Key, Actor#actor.due) of
+                true -> Key;
+                false -> none
+            end,
+    put_actor(Pid, Actor#actor{doing = Doing, callback = #{callback => Callback}, cures = Cures},
+              Effects#effects{causes = maps:remove(OfStart, Causes)});
+marked({done, _, _}, Pid, #actor{due = Due, cures = Key} = Actor, Effects) ->
+    put_actor(Pid, Actor#actor{due = lists:delete(Key, Due)}, Effects);
+marked({after_start, Key, Callbacks}, Pid, Actor, #effects{causes = Causes} = Effects) ->
+    put_actor(Pid, Actor#actor{after_start = Callbacks ++ Actor#actor.after_start,
+                               due = [Key || _ <- Callbacks] ++ Actor#actor.due},
+              Effects#effects{causes = maps:remove(Key, Causes)});
 marked({restored, _}, Pid, Actor, Effects) ->
     add_mark(restored, Pid, Actor#actor{doing = work}, Effects);
 marked({asked, restoring}, Pid, Actor, Effects) ->
@@ -201,21 +228,84 @@ add_mark(Mark, Pid, #actor{marks = Marks} = Actor, Effects) ->
 pass_cause(Message, To, {Origin, Evidence}, #effects{causes = Causes} = Effects) ->
     Cause = case Evidence of
                 #{during := During} when ?IS_CAUSE(During) -> {Origin, Evidence};
-                _ when To =:= Origin -> {Origin, maps:merge(#{during => message}, tag(Message))};
+                _ when To =:= Origin ->
+                    {Origin, (quorate_tree_marks:tag(Message))#{during => message}};
                 _ -> {Origin, #{during => sibling}}
             end,
-    add_mail(Cause, To, Effects#effects{causes = Causes#{key(Message) => Cause}});
-pass_cause(_, To, _, Effects) ->
-    add_mail(work, To, Effects).
+    Key = quorate_tree_marks:key(Message),
+    add_mail(Cause, {To, Message}, Effects#effects{causes = Causes#{Key => Cause}});
+pass_cause(Message, To, _, Effects) ->
+    add_mail(work, {To, Message}, Effects).
 
-add_mail(Cause, To, Effects) ->
-    #actor{mail = Mail} = Receiver = actor(To, Effects),
-    put_actor(To, Receiver#actor{mail = lists:usort([Cause | Mail])}, Effects).
+add_mail(Cause, {To, Message}, Effects) ->
+    #actor{mail = Mail, mailed = Mailed} = Receiver = actor(To, Effects),
+    Callbacks = case {has_mark(hooked, Receiver), quorate_tree_marks:callback(Message)} of
+                    {false, #{message := _} = Callback} -> lists:usort([Callback | Mailed]);
+                    _ -> Mailed % a message without a tag is usually a reply
+                end,
+    put_actor(To, Receiver#actor{mail = lists:usort([Cause | Mail]), mailed = Callbacks}, Effects).
 
-tag(?CAST(Request)) -> tag(Request);
-tag(Tag) when is_atom(Tag) -> #{message => Tag};
-tag(Tuple) when is_atom(element(1, Tuple)) -> #{message => element(1, Tuple)};
-tag(_) -> #{}.
+in(Callback) -> #{callback => #{name => Callback}}.
+
+%% Where a process does something for a server. That may be in the module of a sibling.
+where(Server, #actor{server = Server, doing = early, module = Module} = Actor) ->
+    case {after_init(Module), Actor#actor.mailed} of
+        {continue, []} -> in(handle_continue);
+        {continue, Mailed} -> #{candidates => [#{name => handle_continue} | Mailed]};
+        {_, [Callback]} -> #{callback => Callback};
+        {_, Mailed} -> #{candidates => Mailed}
+    end;
+where(Server, #actor{server = Server, callback = Callback}) ->
+    Callback;
+where(_, #actor{server = Sibling, module = Module} = Actor) ->
+    case where(Sibling, Actor) of
+        #{callback := Callback} -> #{callback => Callback#{module => Module}};
+        #{} -> in(init)
+    end.
+
+%% Internals: who has started a child
+
+note_request(?CALL(_, {start_child, _}), To, #actor{server = Server} = Actor, Effects)
+  when is_map_key(To, Effects#effects.actors) ->
+    put_actor(To, (actor(To, Effects))#actor{starter = {Server, where(Server, Actor)}}, Effects);
+note_request(_, _, _, Effects) ->
+    Effects.
+
+starter(#actor{module = Module, starter = Starter})
+  when Module =:= supervisor; Module =:= 'Elixir.DynamicSupervisor' -> Starter;
+starter(#actor{server = none}) -> none;
+starter(#actor{server = Server} = Actor) -> {Server, where(Server, Actor)}.
+
+unmatched({Pid, Module}, Effects) ->
+    case actor(Pid, Effects) of
+        #actor{starter = {Server, Where}} ->
+            hold(Server, duplicate_child, Where#{name => Module}, Effects);
+        #actor{} ->
+            hold(Pid, duplicate_child, #{}, Effects)
+    end.
+
+%% Internals: risks
+
+with_risks(_, #actor{server = Server, muted = Depth, doing = Doing}, Effects)
+  when Server =:= none; Depth > 0; Doing =:= terminate ->
+    Effects;
+with_risks(Event, #actor{server = Server, module = Module} = Actor, Effects) ->
+    {Phase, {Origin, Cause}} = case {Actor#actor.cures, doing(Actor)} of
+                                   {none, {_, _} = OfStart} -> {start, OfStart};
+                                   {none, _} -> {work, {Server, #{}}};
+                                   _ -> {after_start, {Server, #{}}}
+                               end,
+    Context = #{server => Server, module => Module, phase => Phase,
+                is_own => fun(Pid) -> is_own(Pid, Effects) end},
+    {Found, Risks} = quorate_tree_risks:add(Event, Context, Effects#effects.risks),
+    Hold = fun({cure, Cure}, Acc) ->
+                   hold(Server, cure, Cure, Acc);
+              ({state_from_database, _}, Acc) when Origin =/= Server ->
+                   Acc; % it answers a sibling
+              ({Reason, Evidence}, Acc) ->
+                   found(Reason, maps:merge(maps:with([during], Cause), Evidence), Actor, Acc)
+           end,
+    lists:foldl(Hold, Effects#effects{risks = Risks}, Found).
 
 %% Internals: effects
 
@@ -298,9 +388,12 @@ has_server(_, _) -> false.
 
 called({_, _, call, Function, writes, _}, _, Actor, Effects) ->
     effect({call, Function}, #{}, Actor, Effects);
+called({_, _, call, {file, _, _} = Function, {stores, _}, _}, _, Actor, Effects) ->
+    effect({call, Function}, #{}, Actor, Effects);
 called({_, _, call, {pg, _, _}, monitors, _}, _, #actor{server = Server} = Actor, Effects) ->
     case doing(Actor) of
-        work -> hold(Server, pg_monitor, #{}, Effects);
+        work when Actor#actor.cures =/= none -> hold(Server, cure, group_monitor, Effects);
+        work -> found(pg_monitor, #{}, Actor, Effects);
         _ -> Effects
     end;
 called({_, _, call, {ets, _, _}, {Table, {Code, _, _} = Caller}, _}, _, Actor, Effects)
@@ -309,7 +402,7 @@ called({_, _, call, {ets, _, _}, {Table, {Code, _, _} = Caller}, _}, _, Actor, E
         andalso quorate_tree_outside:is_users_code(Code, Actor#actor.module) of
         true ->
             Cause = case doing(Actor) of {_, Evidence} -> Evidence; _ -> #{} end,
-            hold(Actor#actor.server, outside_table, Cause#{name => ets:info(Table, name)}, Effects);
+            found(outside_table, Cause#{name => ets:info(Table, name)}, Actor, Effects);
         false ->
             Effects
     end;
@@ -331,11 +424,11 @@ called({_, _, call, {'Elixir.Registry', Name, _}, {[First | _], Caller}, _}, Pid
     end;
 called({_, _, call, {'Elixir.Registry', send, _}, {to, Name}, _}, Pid, Actor, Effects) ->
     Lookup = lookup(Name, Actor, Effects),
-    found(case Lookup of none -> []; _ -> quorate_tree_outside:holders(Name) end, Pid,
-          Actor#actor{lookup = Lookup}, Effects);
+    looked_up(case Lookup of none -> []; _ -> quorate_tree_outside:holders(Name) end, Pid,
+              Actor#actor{lookup = Lookup}, Effects);
 called({_, _, return_from, {'Elixir.Registry', _, _}, Result, _}, Pid,
        #actor{lookup = {registry, _}} = Actor, Effects) ->
-    found(Result, Pid, Actor, Effects);
+    looked_up(Result, Pid, Actor, Effects);
 called(_, _, _, Effects) ->
     Effects.
 
@@ -347,7 +440,7 @@ lookup(Registry, #actor{lookup = Before}, Effects) ->
         _ -> none
     end.
 
-found(Result, Pid, #actor{lookup = Lookup} = Actor, Before) ->
+looked_up(Result, Pid, #actor{lookup = Lookup} = Actor, Before) ->
     Effects = put_actor(Pid, Actor#actor{lookup = none}, Before),
     case {Lookup, finds_others(Result, Effects)} of
         {{registry, Registry}, true} -> local_registry({lookup, Registry}, Actor, Effects);
@@ -373,37 +466,61 @@ finds_others(Found, Effects) when is_list(Found) ->
     lists:any(fun({Pid, _}) -> finds_others(Pid, Effects) end, Found);
 finds_others(Pid, Effects) -> is_pid(Pid) andalso not is_own(Pid, Effects).
 
-local_registry({_, Registry} = Effect, #actor{server = Server}, Effects) ->
-    hold(Server, local_registry, #{effect => Effect, name => Registry}, Effects).
+local_registry({_, Registry} = Effect, Actor, Effects) ->
+    found(local_registry, #{effect => Effect, name => Registry}, Actor, Effects).
 
-effect(Effect, Given, #actor{server = Server} = Actor, Effects) ->
+effect(Effect, Given, #actor{server = Server, cures = Cures} = Actor, Effects) ->
     Evidence = Given#{effect => Effect},
     case {doing(Actor), Given} of
-        {{Origin, Cause}, _} -> hold(Origin, start_effect, maps:merge(Cause, Evidence), Effects);
-        {terminate, _} -> hold(Server, terminate_effect, Evidence, Effects);
-        {work, #{has_pid := true}} -> hold(Server, pid_handed_out, Evidence, Effects);
+        {{Origin, Cause}, _} ->
+            Where = where(Origin, Actor),
+            hold(Origin, start_effect, maps:merge(Where, maps:merge(Cause, Evidence)), Effects);
+        {terminate, _} -> found(terminate_effect, Evidence, Actor, Effects);
+        {work, #{has_pid := true}} when Cures =/= none -> hold(Server, cure, pid, Effects);
+        {work, #{has_pid := true}} -> found(pid_handed_out, Evidence, Actor, Effects);
         {work, _} -> Effects
     end.
 
 %% Internals: verdicts
 
+found(Reason, Evidence, #actor{server = Server} = Actor, Effects) ->
+    hold(Server, Reason, maps:merge(where(Server, Actor), Evidence), Effects).
+
 hold(Server, Reason, Evidence, #effects{held = Held} = Effects) ->
     Effects#effects{held = lists:uniq(Held ++ [{Server, Reason, Evidence}])}.
 
-%% A message with a pid comes first, because `restoring/0' is no remedy for it.
+%% A cure comes first. Then comes a message with a pid, because `restoring/0' is no remedy for it.
+verdicts(#effects{held = []} = Effects) ->
+    {[], Effects};
 verdicts(#effects{held = Held, told = Told} = Effects) ->
-    IsUnknown = fun({Pid, _, _}) -> (actor(Pid, Effects))#actor.guard =:= unknown end,
-    {Waiting, Ready} = lists:partition(IsUnknown, Held),
-    {WithPid, Others} =
-        lists:partition(fun({_, _, Evidence}) -> maps:get(has_pid, Evidence, false) end, Ready),
+    {Waiting, Ready} = lists:partition(fun(Each) -> must_wait(Each, Effects) end, Held),
+    Rank = fun({_, cure, _}) -> 1; ({_, _, #{has_pid := true}}) -> 2; (_) -> 3 end,
     New = lists:uniq(fun subject/1,
-                     [Verdict || {Pid, Reason, Evidence} <- WithPid ++ Others,
-                                 Verdict <- verdict(Reason, Evidence, actor(Pid, Effects)),
+                     [Verdict || {Pid, Reason, Evidence}
+                                     <- lists:sort(fun(A, B) -> Rank(A) =< Rank(B) end, Ready),
+                                 Each <- verdict(Reason, Evidence, actor(Pid, Effects)),
+                                 Verdict <- [if_extended(Each, Effects)],
                                  not lists:member(subject(Verdict), Told)]),
     {New, Effects#effects{held = Waiting, told = lists:map(fun subject/1, New) ++ Told}}.
 
-subject({Module, Reason, _}) -> {Module, Reason}.
+%% The cure may be about to come.
+must_wait({Pid, Reason, _}, Effects) ->
+    #actor{guard = Guard, due = Due} = actor(Pid, Effects),
+    Guard =:= unknown orelse Due =/= [] andalso is_curable(Reason).
 
+is_curable(Reason) -> lists:member(Reason, quorate_tree_hints:cured_by(any)).
+
+if_extended({Module, Reason, #{} = Evidence}, #effects{is_extended = true}) ->
+    {Module, Reason, Evidence#{is_new => true}};
+if_extended(Verdict, _) ->
+    Verdict.
+
+subject({_, _, cured} = Cure) -> Cure;
+subject({Module, Reason, Evidence}) ->
+    {Module, Reason, quorate_tree_hints:is_new(Reason, Evidence)}.
+
+verdict(cure, Cure, #actor{module = Module}) ->
+    [{Module, Reason, cured} || Reason <- quorate_tree_hints:cured_by(Cure)];
 verdict(start_effect, Evidence, #actor{module = Module, guard = Guard} = Actor) ->
     case {Guard =:= works andalso has_mark(asked, Actor), has_mark(restored, Actor), Evidence} of
         {false, _, _} -> [{Module, start_effect, Evidence#{guard => Guard}}];
@@ -411,8 +528,16 @@ verdict(start_effect, Evidence, #actor{module = Module, guard = Guard} = Actor) 
         {true, false, #{has_pid := true}} -> verdict(pid_handed_out, Evidence, Actor);
         {true, false, _} -> []
     end;
-verdict(Reason, Evidence, #actor{module = Module} = Actor) ->
-    case lists:member(Reason, [pid_handed_out, pg_monitor]) andalso has_mark(after_start, Actor) of
-        true -> [];
+%% Each start repeats that work, unless `restoring/0' guards it.
+verdict(interrupted_work, #{during := _} = Evidence, Actor) ->
+    [Verdict || has_mark(asked, Actor), not has_mark(restored, Actor),
+                Verdict <- verdict(interrupted_work, maps:remove(during, Evidence), Actor)];
+verdict(interrupted_work, #{effect := {starts, server}} = Evidence, #actor{module = Module}) ->
+    [{Module, interrupted_work, Evidence}];
+verdict(duplicate_child, Evidence, #actor{module = Module, guard = Guard}) ->
+    [{Module, duplicate_child, Evidence#{guard => Guard}}];
+verdict(Reason, Evidence, #actor{module = Module, after_start = Callbacks}) ->
+    case Callbacks =/= [] andalso is_curable(Reason) of
+        true -> [{Module, Reason, Evidence#{after_start => Callbacks}}];
         false -> [{Module, Reason, Evidence}]
     end.

@@ -6,6 +6,7 @@
 -module(quorate_tree_evidence).
 
 -export([asked/1, ended/1, started_task/0, saw_work/2, add_to/1, has_asked/0, is_first_init/0]).
+-export([uses_after_start/1, after_start/0]).
 
 -export_type([evidence/0]).
 
@@ -15,8 +16,9 @@
 %%   outlived      the processes that its `init' has monitored, and that it no longer monitors
 %%   has_task      it has started a linked task, which it may have awaited at once
 %%   ignores_down  such a task has outlasted a callback, and the server doesn't trap exits
+%%   after_start   the messages that its start has asked for
 -type evidence() :: #{restoring => boolean(), outlived => [pid()], has_task => true,
-                      ignores_down => true}.
+                      ignores_down => true, after_start => [quorate_tree_hint_text:callback()]}.
 
 -define(KEY, '$quorate_tree_evidence').
 -define(OUTLIVED_MAX, 16).
@@ -29,6 +31,14 @@ has_asked() -> is_map_key(restoring, own()).
 
 -spec is_first_init() -> boolean().
 is_first_init() -> maps:find(restoring, own()) =:= {ok, false}.
+
+-spec uses_after_start([quorate_tree_hint_text:callback()]) -> ok.
+uses_after_start([]) -> ok;
+uses_after_start(Callbacks) -> note(after_start, Callbacks ++ maps:get(after_start, own(), [])).
+
+%% @doc Returns the key for the evidence of a hint that `after_start' may cure.
+-spec after_start() -> quorate_tree_hint_text:evidence().
+after_start() -> maps:with([after_start], own()).
 
 %% @doc Takes waits that have ended.
 -spec ended([#wait{}]) -> ok.

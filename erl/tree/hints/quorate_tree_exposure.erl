@@ -8,6 +8,9 @@
 
 -export_type([exposure/0]).
 
+-include("../quorate_tree.hrl").
+-include("../quorate_tree_waits.hrl").
+
 %% `callers' are kept only for `check/3', and `skip' counts down to the next call that is examined.
 -type exposure() :: #{own_pid => true, references => [reference()], is_bypassed => true,
                       callers => [{pid(), Request :: term()}], skip => non_neg_integer(),
@@ -26,8 +29,8 @@ event(Call, Event, Wrapper) ->
             replied(handles([element(2, Event)], State, ?TERMS_MAX), Caller, Own);
         {{call, {Caller, _}, Request}, #{callers := Callers} = Own} ->
             keep(Own#{callers := recent([{Caller, Request} | Callers])});
-        {{call, {Caller, _}, _}, #{skip := 0} = Own} when not is_map_key(is_bypassed, Own) ->
-            keep(called(Caller, Wrapper, Own));
+        {{call, {Caller, _}, Request}, #{skip := 0} = Own} when not is_map_key(is_bypassed, Own) ->
+            keep(called(Caller, Request, Wrapper, Own));
         {{call, _, _}, #{skip := Count} = Own} when Count > 0 ->
             keep(Own#{skip := Count - 1});
         _ ->
@@ -80,13 +83,23 @@ add(Ref, Own) ->
 
 %% A new server learns only at its first reading that its tree is durable.
 warn(#{own_pid := true} = Own, true) when not is_map_key(has_warned, Own) ->
-    {Module, _, _} = proc_lib:translate_initial_call(self()),
-    _ = quorate_tree_after_start:is_used(self()) orelse quorate_tree_after_start:is_waiting()
-        orelse quorate_tree_hints:report(quorate_tree_host:own(), Module, pid_handed_out,
-                                            #{effect => reply}),
+    Evidence = quorate_tree_evidence:after_start(),
+    ok = hint(pid_handed_out, Evidence#{effect => reply, callback => call(#{})}),
     Own#{has_warned => true};
 warn(Own, _) ->
     Own.
+
+hint(Reason, Evidence) ->
+    {Module, _, _} = proc_lib:translate_initial_call(self()),
+    Wrapper = (quorate_tree_waits_read:known())#known.wrapper,
+    Wrapper ! {?TAG, {hint, {Module, Reason, Evidence}}},
+    ok.
+
+call(Tag) ->
+    case quorate_tree_otp:own_behaviour() of
+        gen_statem -> Tag#{name => event};
+        _ -> Tag#{name => handle_call}
+    end.
 
 %% A copy of the whole state is for display, even though it has the references of timers.
 handles([Term | Rest], State, Left) when Left > 0 ->
@@ -103,12 +116,15 @@ handles(_, _, _) ->
 
 %% Whoever has sent a call monitors the server. The more monitors it has, the fewer calls pay for
 %% listing them.
-called(Caller, Wrapper, Before) ->
+called(Caller, Request, Wrapper, Before) ->
     {_, Watchers} = process_info(self(), monitored_by),
     Own = Before#{skip := length(Watchers) div 8},
     case not lists:member(Wrapper, Watchers) andalso lists:member(Caller, Watchers)
         andalso not quorate_tree_relay_protocol:is_own(Caller)
         andalso not (node(Caller) =:= node() andalso quorate_tree_otp:is_task_of(self(), Caller)) of
-        true -> Own#{is_bypassed => true};
-        false -> Own
+        true ->
+            ok = hint(called_by_pid, #{callback => call(quorate_tree_marks:tag(Request))}),
+            Own#{is_bypassed => true};
+        false ->
+            Own
     end.

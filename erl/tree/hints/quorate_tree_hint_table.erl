@@ -4,15 +4,21 @@
 %% note `tree_hints'. A hint is about code, so it outlives the sandbox that has shown it. It ends
 %% when its module is replaced or a setting accepts it. The worker doesn't have the code of an
 %% isolated tree, so that hint ends with its virtual machine.
+%%
+%% Further rows, whose source is `cleared', remember what has been logged or cured.
 -module(quorate_tree_hint_table).
 
--export([new/0, add/3, clear/2, is_open/1, is_cleared/1, of_modules/1, summary/0, code/1]).
+-export([new/0, add/3, clear/2, note_cure/1, log/1]).
+-export([covers/2, has_cure/1, is_cleared/1, is_advice/1, of_modules/1, info/1, summary/0, code/1]).
 
 -export_type([hint/0, source/0]).
 
-%% `short' fits into a health note. `code' is the module's checksum.
+%% `short' fits into a health note. `code' is the module's checksum. `text' is the message without
+%% the setting that accepts it. For `is_new' see quorate_tree_hints.
 -type hint() :: #{name := binary(), reason := quorate_tree_config:hint(), code := binary(),
-                  short := binary(), message := binary()}.
+                  short := binary(), message := binary(), is_new := boolean(),
+                  module => module(), text => binary(), id => quorate:id()}.
+-type key() :: {Name :: binary(), quorate_tree_config:hint(), Code :: binary()}.
 -type source() :: {module, module()} | {isolated, Proxy :: pid()}.
 
 -define(ROWS_MAX, 1000).
@@ -24,15 +30,18 @@ new() ->
     ?MODULE = ets:new(?MODULE, [named_table, public, ordered_set]),
     ok.
 
-%% @doc Returns whether the hint is new for this code. A cleared one returns, but isn't new.
+%% @doc Returns whether the hint has yet to be logged for this code. A cleared one returns. An open
+%% one keeps its words.
 -spec add(hint(), source(), quorate:id()) -> boolean().
-add(#{name := Name, reason := Reason, code := Code} = Hint, Source, Id) ->
+add(#{name := Name, reason := Reason, code := Code, is_new := IsNew} = Given, Source, Id) ->
     Key = {Name, Reason, Code},
-    Row = {Key, Source, Hint#{id => Id}},
-    case ets:member(?MODULE, Key) of
-        true -> not ets:insert(?MODULE, Row);
-        false -> has_room(Source) andalso ets:insert_new(?MODULE, Row)
-    end.
+    Hint = case lists:filter(fun holds/1, ets:lookup(?MODULE, Key)) of
+               [{_, _, #{is_new := WasNew} = Open}] -> Open#{is_new := WasNew andalso IsNew};
+               [] -> Given
+           end,
+    (ets:member(?MODULE, Key) orelse has_room(Source))
+        andalso ets:insert(?MODULE, {Key, Source, Hint#{id => Id}})
+        andalso not ets:member(?MODULE, note(logged, Key)).
 
 -spec clear(source(), {Name :: binary(), quorate_tree_config:hint()}) -> ok.
 clear(Source, {Name, Reason}) ->
@@ -40,22 +49,55 @@ clear(Source, {Name, Reason}) ->
          || {Key, _, _} <- ets:match_object(?MODULE, {{Name, Reason, '_'}, Source, '_'})],
     ok.
 
--spec is_open({Name :: binary(), quorate_tree_config:hint(), Code :: binary()}) -> boolean().
-is_open(Key) ->
-    try lists:any(fun holds/1, ets:lookup(?MODULE, Key))
-    catch error:badarg -> false
+-spec note_cure(key()) -> ok.
+note_cure(Key) ->
+    true = ets:insert(?MODULE, {note(cured, Key), cleared, #{}}),
+    ok.
+
+%% @doc Logs the hints about a module that haven't been logged, as one warning.
+-spec log(Name :: binary()) -> ok.
+log(Name) ->
+    case [Hint || {Key, _, Hint} = Row <- ets:match_object(?MODULE, {{Name, '_', '_'}, '_', '_'}),
+                  holds(Row), ets:insert_new(?MODULE, {note(logged, Key), cleared, #{}})] of
+        [] ->
+            ok;
+        [#{id := Id} | _] = Hints ->
+            logger:warning("quorate: hint for tree ~ts: ~ts",
+                           [quorate_log:text(Id), quorate_tree_hint_text:together(Hints)])
     end.
+
+%% @doc Returns whether a hint is open that a further finding would leave as it is.
+-spec covers(key(), IsNew :: boolean()) -> boolean().
+covers(Key, IsNew) ->
+    try lists:filter(fun holds/1, ets:lookup(?MODULE, Key)) of
+        [{_, _, #{is_new := WasNew}}] -> IsNew orelse not WasNew;
+        [] -> false
+    catch
+        error:badarg -> false
+    end.
+
+-spec has_cure(key()) -> boolean().
+has_cure(Key) -> ets:member(?MODULE, note(cured, Key)).
 
 -spec is_cleared(hint()) -> boolean().
 is_cleared(#{name := Name, reason := Reason, code := Code}) ->
     lists:keymember(cleared, 2, ets:lookup(?MODULE, {Name, Reason, Code})).
 
+%% @doc Returns whether a hint counts for `advice' and `strict_trees'.
+-spec is_advice(hint()) -> boolean().
+is_advice(#{is_new := IsNew}) -> not IsNew orelse quorate_setting_values:has_defaults().
+
 %% @doc Leaves out the hints of isolated trees.
--spec of_modules([module()]) -> [quorate_tree:advice()].
+-spec of_modules([module()]) -> [hint()].
 of_modules(Modules) ->
-    [#{module => Module, reason => Reason, message => Message}
-     || {_, {module, Module}, #{reason := Reason, message := Message}} <- open(),
-        lists:member(Module, Modules)].
+    [Hint || {_, {module, Module}, Hint} <- open(), lists:member(Module, Modules)].
+
+%% @doc Returns the keys for the description of a tree. Only the dashboard shows `more_advice'.
+-spec info([module()]) -> #{advice := [quorate_tree:advice()], more_advice := [map()]}.
+info(Modules) ->
+    {Advice, More} = lists:partition(fun is_advice/1, of_modules(Modules)),
+    Show = fun(Hints) -> [maps:with([module, reason, message], Hint) || Hint <- Hints] end,
+    #{advice => Show(Advice), more_advice => Show(More)}.
 
 %% @doc Returns the key for a keep-alive, as quorate_server_findings does.
 -spec summary() -> #{tree_hints => {pos_integer(), [{quorate:id(), binary()}]}}.
@@ -74,6 +116,8 @@ code(Module) ->
     end.
 
 %% Internals
+
+note(What, {Name, Reason, Code}) -> {Name, {What, Reason}, Code}.
 
 %% Untrusted code can invent any number of hints, and must not crowd out the others.
 has_room({module, _}) -> true;

@@ -1,13 +1,14 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc The words of quorate_tree_hints, in the language of the user's module. A message names
-%% the module, what was seen, a change that cures it, and the setting that accepts it. It shows only
-%% atoms, because whoever reads logs or health needn't have the right to see states. Pure.
+%% @doc The words of quorate_tree_hints, in the language of the user's module. A message names the
+%% module, what was seen and where, a change that cures it, and the setting that accepts it. Of a
+%% state or a message it shows only atoms, because whoever reads logs or health needn't have the
+%% right to see states. Pure.
 -module(quorate_tree_hint_text).
 
--export([message/3, short/2, in_general/1]).
+-export([text/3, message/3, together/1, short/2, in_general/1]).
 
--export_type([evidence/0, effect/0]).
+-export_type([evidence/0, effect/0, callback/0]).
 
 %% Every key is optional.
 %%
@@ -18,23 +19,49 @@
 %%   guard    why `restoring/0' can't help; `ignored': it was true, and the effect came anyway
 %%   name     of the table, the registry or the scope, or the module of a function
 %%   field    the keys in the state that lead to the value
+%%
+%% `after_start' has the messages that its start has asked for. `candidates' stands for
+%% `callback' if the trace can't tell. For `is_new' see quorate_tree_hints.
 -type evidence() :: #{effect => effect(),
                       during => init | continue | event | message | task | sibling | start,
                       message => atom(), has_pid => boolean(),
                       guard => works | no_name | adapter | ignored, name => atom(),
-                      field => [term()]}.
+                      field => [term()], callback => callback(), after_start => [callback()],
+                      candidates => [callback()],
+                      place => {file:filename_all(), Lines :: [pos_integer()]}, is_new => true}.
+%% `event' stands for the callbacks of a state machine. `module' is that of another server.
+-type callback() :: #{name := atom(), message => atom(), module => module()}.
 %% `To' is a registered name or a module, or else `undefined'.
 -type effect() :: {dispatch | lookup, Registry :: atom()} | {cast | send, To :: atom()}
-                | {ask, To :: atom()} | {call, mfa()} | reply.
+                | {ask, To :: atom()} | {call, mfa()} | reply | reads
+                | {starts, task | process | server} | {subscribes, key | group}.
 
--spec message(module(), quorate_tree_config:hint(), evidence()) -> binary().
-message(Module, Reason, Evidence) ->
+%% @doc Returns a hint without the setting that accepts it.
+-spec text(module(), quorate_tree_config:hint(), evidence()) -> binary().
+text(Module, Reason, Evidence) ->
     Syntax = quorate_wording:syntax(Module),
     Name = value(Syntax, Module),
     Change = for_behaviour(change(Reason, Evidence#{module => Name}), Module),
-    Parts = [Name, " ", seen(Reason, Evidence), " ", Change, others(Reason),
-             " If it is harmless, accept it with ", {accept, Name, value(Syntax, Reason)}],
-    words(Syntax, Parts).
+    words(Syntax, [Name, " ", seen(Reason, Evidence), where(Evidence), " ", not_cured(Evidence),
+                   Change, others(Reason)]).
+
+-spec message(module(), quorate_tree_config:hint(), Text :: binary()) -> binary().
+message(Module, Reason, Text) ->
+    <<Text/binary, " If it is harmless, accept it with ", (accept(Module, [Reason]))/binary>>.
+
+%% @doc Takes the hints about one module. A second line of configuration would replace the first, so
+%% one line accepts them all.
+-spec together([quorate_tree_hint_table:hint(), ...]) -> binary().
+together([#{module := Module}, _ | _] = Hints) ->
+    Name = value(quorate_wording:syntax(Module), Module),
+    iolist_to_binary(
+      [unicode:characters_to_binary(Name), " has ", integer_to_list(length(Hints)), " hints.\n",
+       [["\n* ", atom_to_binary(Reason), ": ", maps:get(text, Hint, Message), "\n"]
+        || #{reason := Reason, message := Message} = Hint <- Hints],
+       "\nAccept those that are harmless, as in ",
+       accept(Module, [Reason || #{reason := Reason} <- Hints])]);
+together(Hints) ->
+    iolist_to_binary(lists:join("\n\n", [Message || #{message := Message} <- Hints])).
 
 %% @doc Returns at most 255 bytes, for a health note.
 -spec short(module(), quorate_tree_config:hint()) -> binary().
@@ -88,6 +115,42 @@ seen(ignored_down, _) ->
     ["runs a linked task, and doesn't trap exits. If its node is lost, the task is gone, and the "
      "server continues with a DOWN whose reason is ", {value, interrupted}, ". Without Quorate it "
      "would have crashed with the task, so it probably ignores that DOWN and waits forever."];
+seen(unsaved_cast, _) ->
+    "changes its state on a cast from outside its tree. That change is saved up to a second later, "
+    "so the loss of its node undoes it, even if the server has already announced it.";
+seen(missed_broadcast, Evidence) ->
+    [case Evidence of
+         #{effect := {subscribes, group}} -> "joins a group of";
+         #{} -> "subscribes to a topic of"
+     end, name(Evidence), ". It misses all broadcasts while it moves, sleeps or restarts."];
+seen(interrupted_work, #{effect := {starts, server}}) ->
+    "starts a server that is no child of its tree. That server isn't saved, and a move ends it.";
+seen(interrupted_work, Evidence) ->
+    [case Evidence of
+         #{effect := {starts, process}} -> "spawns a process";
+         #{} -> "starts a task"
+     end, ". The loss of its node interrupts that work, and nothing starts it again, while the "
+     "server continues elsewhere from its saved state."];
+seen(local_storage, Evidence) ->
+    [effect(Evidence), ". That data stays on its node, so it is missing after a move, and ends up "
+     "split over the nodes."];
+seen(called_by_pid, _) ->
+    "gets calls from outside its tree by its own pid or a node-local name, as a member of a pg "
+    "group does. Their replies don't wait for a save, so the loss of its node undoes answered "
+    "calls.";
+seen(looked_up_pid, _) ->
+    "gets or keeps a looked-up pid of a tree, and doesn't monitor it. Such a pid is a relay, and "
+    "each node has another one. So two pids of the same process may not be equal, and that pid "
+    "exits with its node.";
+seen(duplicate_child, #{name := Child}) ->
+    ["has started a ", {value, Child}, " in a restore, which matches no saved child. So each move "
+     "and wake adds one to those that are restored."];
+seen(duplicate_child, _) ->
+    "was started in a restore, and matches no saved child. So each move and wake adds one to those "
+    "that are restored.";
+seen(state_from_database, #{effect := reads}) ->
+    "reads from the database while it starts. The saved state then replaces what it has read, and "
+    "after a crash that state can be older than the database.";
 seen(state_from_database, _) ->
     "seems to load its state from a database: init has returned the state that was saved, and not "
     "what it returned before. After a crash the saved state can be older than the database, and "
@@ -98,11 +161,33 @@ effect(#{effect := {cast, To}}) -> ["casts to ", receiver(To)];
 effect(#{effect := {ask, 'Elixir.DBConnection.ConnectionPool'}}) -> "uses the database";
 effect(#{effect := {ask, To}}) -> ["calls ", receiver(To)];
 effect(#{effect := {send, To}}) -> ["sends a message to ", receiver(To)];
-effect(#{effect := {call, {Module, Function, _}}}) when Module =/= file ->
+effect(#{effect := {call, {Module, Function, _}}})
+  when Module =:= 'Elixir.Ecto.Repo.Schema'; Module =:= 'Elixir.Ecto.Repo.Queryable' ->
     ["writes to the database (Repo.", key(Function), ")"];
 effect(#{effect := {call, {Module, Function, Arity}}}) ->
     ["writes with ", {mfa, Module, Function, Arity}];
 effect(_) -> "sends a message".
+
+where(#{callback := Callback} = Evidence) ->
+    [" Seen in ", callback(Callback), [[", at ", Place] || Place <- place(Evidence)], "."];
+where(Evidence) ->
+    [[" See ", Place, "."] || Place <- place(Evidence)].
+
+callback(#{module := Module} = Callback) ->
+    [{value, Module}, ", in ", callback(maps:remove(module, Callback))];
+callback(#{name := event} = Callback) -> ["its callback for the event", tag(Callback)];
+callback(#{name := Name, message := _} = Callback) ->
+    [atom_to_list(Name), ", for the message", tag(Callback)];
+callback(#{name := Name}) -> atom_to_list(Name).
+
+place(#{place := {File, Lines}}) ->
+    Name = quorate_untrusted:text(unicode:characters_to_binary(File), 255),
+    case Lines of
+        [] -> [[Name]];
+        _ -> [[Name, ":", lists:join(" or ", lists:map(fun integer_to_list/1, Lines))]]
+    end;
+place(_) ->
+    [].
 
 receiver(undefined) -> "a process outside its tree";
 receiver(To) -> {value, To}.
@@ -131,22 +216,58 @@ key(_) -> "_".
 
 %% Internals: the change
 
+not_cured(#{after_start := _}) -> "It uses after_start, but Quorate hasn't seen this cure there. ";
+not_cured(_) -> [].
+
+change(unsaved_cast, _) ->
+    "Use a call, whose reply waits for the save. But two trees that call each other wait until a "
+    "timeout. So keep the cast if this server calls its sender, and also if it can get the change "
+    "again from a database after each start.";
+change(missed_broadcast, _) ->
+    ["If it needs each message, have the sender address it by its name instead, since such a "
+     "message waits for it. Or call ", after_start, " in init, and read the current value in ",
+     on_started, ". Subscribe only once: the subscription is saved."];
+change(interrupted_work, #{effect := {starts, server}}) ->
+    "Start it as the child of a supervisor inside the tree.";
+change(interrupted_work, _) ->
+    ["Note in the state that the work is running, until it reports its end with a call or a plain "
+     "message. Call ", after_start, " in init. In ", on_started, ", start the work again if the "
+     "state shows that it was running. It has to be safe to repeat."];
+change(local_storage, _) ->
+    "Keep that data in the server's state, or in a database.";
+change(called_by_pid, _) ->
+    ["Give it a name such as ", via, ", and let its callers use that."];
+change(looked_up_pid, _) ->
+    "Pass, keep and compare the key of that process instead, and build its name to call it.";
+change(duplicate_child, #{guard := Guard}) when Guard =/= works ->
+    ["Call ", after_start, " in init. In ", on_started, ", start the child only if the state has "
+     "none yet."];
+change(duplicate_child, _) ->
+    ["Start that child only if ", restoring, " is false. A restore starts the saved children, and "
+     "puts their new pids into the saved state. But it can't start a temporary child whose first "
+     "start was within milliseconds of init. Start such a child on the message of ", after_start,
+     ", if the state has none yet."];
 change(start_effect, #{has_pid := true}) ->
     ["The message has the server's pid, which is new after each start. So call ", after_start,
      " in init, and send the message from ", on_started, ", which has the saved state."];
 change(start_effect, #{guard := no_name} = Evidence) ->
     ["Give this child a name, since ", restoring, " is always false without one, and ",
-     wrap(Evidence), ". If it has to happen at each start, use ", after_start, " instead."];
+     wrap(Evidence), ".", children(), " If it has to happen at each start, use ", after_start,
+     " instead."];
 change(start_effect, #{guard := adapter}) ->
     [restoring, " is always false for a child with an adapter. So call ", after_start, " in init, "
      "and do it in ", on_started, ", if the restored state shows that it is still due."];
+%% A guarded task would be lost if a kill interrupted it.
+change(start_effect, #{during := task}) ->
+    ["Call ", after_start, " in init, and start the task in ", on_started, ", if the restored "
+     "state shows that it is still due."];
 change(start_effect, #{guard := ignored} = Evidence) ->
     ["It asks ", restoring, ", but this effect has still happened in a restore: ", wrap(Evidence),
-     " too."];
+     " too.", children()];
 change(start_effect, Evidence) ->
-    ["To do it only at the first start, ", wrap(Evidence), ". If terminate undoes it, it must "
-     "not do so after a crash. If it has to happen at each start, call ", after_start, " in init, "
-     "and do it in ", on_started, "."];
+    ["To do it only at the first start, ", wrap(Evidence), ".", children(),
+     " If terminate undoes it, it must not do so after a crash. If it has to happen at each start, "
+     "call ", after_start, " in init, and do it in ", on_started, "."];
 change(pid_handed_out, _) ->
     ["Hand out the server's name instead, such as ", via, ", and let the receiver call that. It "
      "can monitor the result of looking that name up, which lasts through moves. Or "
@@ -162,7 +283,9 @@ change(local_registry, #{effect := {lookup, _}}) ->
     "and start those processes as trees. For duplicate keys, use :pg.join and :pg.get_members.";
 change(local_registry, _) ->
     ["Subscribe with ", {mfa, pg, join, 2}, " and send to ", {mfa, pg, get_members, 1},
-     ", or use Phoenix.PubSub."];
+     ", or use Phoenix.PubSub. But these reach all nodes, so a subscriber that your application "
+     "starts on every node would get each message once for each node. Make such a subscriber a "
+     "singleton tree instead, and send to its name."];
 change(terminate_effect, _) ->
     ["Do that only if the reason is ", {value, normal}, ", ", {value, shutdown}, " or ",
      shutdown_with_detail, ", and add ", terminate, " for all other reasons. If the server traps "
@@ -184,7 +307,8 @@ change(monotonic_time, _) ->
     ["Use ", system_time, " in place of ", monotonic_time, ", wherever that value is set or "
      "compared."];
 change(anonymous_function, _) ->
-    ["Keep data instead, or a public function with its module, as in ", named_function, "."];
+    ["Keep data instead, or a public function with its module, as in ", named_function, ". In "
+     "place of a closure, keep its module, function and arguments."];
 change(ignored_down, _) ->
     ["Call ", after_start, " in init. In ", on_started, ", start the task again if the state shows "
      "that it was running, and replace its reference."];
@@ -192,6 +316,9 @@ change(state_from_database, #{module := Name}) ->
     ["Only if the database holds the whole state, mark the server as fresh with ", {fresh, Name},
      ": nothing of it is saved then, not even timers. An ETS table is no such database. Otherwise "
      "call ", after_start, " in init, and load the stored fields again in ", on_started, "."].
+
+%% What leads to an effect may also start children, which a restore may not start again.
+children() -> " Guard only the effect: keep each start_child and start_link outside the guard.".
 
 wrap(#{during := During}) when During =:= message; During =:= sibling ->
     ["wrap the line of init that sends this message in ", guard];
@@ -202,10 +329,12 @@ wrap(#{during := task}) -> ["wrap the line that starts the task in ", guard];
 wrap(#{during := start}) -> ["wrap that line, or the line of init that causes it, in ", guard];
 wrap(_) -> ["wrap that line, or the call that leads to it, in ", guard].
 
-others(Reason) when Reason =:= start_effect; Reason =:= outside_table; Reason =:= local_registry ->
-    " Only the first case in a module is named, so look for others.";
-others(_) ->
-    [].
+others(Reason) ->
+    case lists:member(Reason, [start_effect, outside_table, local_registry, unsaved_cast,
+                               interrupted_work, local_storage]) of
+        true -> " Only the first case in a module is named, so look for others.";
+        false -> ""
+    end.
 
 %% A state machine has no `handle_info'.
 for_behaviour(Parts, Module) when is_list(Parts) -> [for_behaviour(Part, Module) || Part <- Parts];
@@ -239,10 +368,25 @@ summary(anonymous_function) ->
     "keeps an anonymous function, so new code can't restore its state; use a named function";
 summary(ignored_down) ->
     ["may wait forever for an interrupted task; restart it with ", after_start];
+summary(unsaved_cast) -> "changes its state on a cast, which a lost node undoes; use a call";
+summary(missed_broadcast) ->
+    ["misses broadcasts in each move; send to its name, or reload with ", after_start];
+summary(interrupted_work) ->
+    ["starts work that a lost node interrupts; restart it with ", after_start];
+summary(local_storage) ->
+    "writes files or persistent terms, which stay on its node; use its state or a database";
+summary(called_by_pid) -> "is called by its own pid, and those calls aren't saved; call its name";
+summary(looked_up_pid) -> "uses a looked-up pid, which differs on each node; use the key";
+summary(duplicate_child) -> ["adds a child at each restore; guard that start with ", restoring];
 summary(state_from_database) ->
-    "seems to load its state from a database; mark it as fresh only if that holds the whole state".
+    ["seems to load its state from a database, and may fall behind; reload with ", after_start].
 
 %% Internals: code in either language
+
+accept(Module, Reasons) ->
+    Syntax = quorate_wording:syntax(Module),
+    Listed = lists:join(", ", [value(Syntax, Reason) || Reason <- Reasons]),
+    words(Syntax, [{accept, value(Syntax, Module), Listed}]).
 
 words(Syntax, Parts) -> <<_/binary>> = unicode:characters_to_binary(expand(Syntax, Parts)).
 

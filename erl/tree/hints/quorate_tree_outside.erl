@@ -5,7 +5,7 @@
 -module(quorate_tree_outside).
 
 -export([is_client/2, is_users/1, is_users_code/2, is_system/1, is_quorate/1, is_table/2]).
--export([is_event_manager/2, registry/1, holders/1, name/1]).
+-export([is_library/1, is_event_manager/2, registry/1, holders/1, name/1]).
 
 -include("../quorate_tree_otp.hrl").
 
@@ -45,6 +45,13 @@ is_users(Pid) ->
 is_users_code(Code, Module) ->
     lists:member(application:get_application(Code),
                  [undefined, application:get_application(Module)]).
+
+%% @doc Returns true for a module of OTP, Elixir or Quorate, whose application may not be loaded.
+-spec is_library(module()) -> boolean().
+is_library(Module) ->
+    is_quorate({Module, init, 1}) orelse lists:member(Module, erlang:pre_loaded())
+        orelse lists:any(fun(Top) -> is_below(code:is_loaded(Module), Top) end,
+                         [code:lib_dir(Name) || Name <- [kernel, stdlib, elixir]]).
 
 %% @doc Returns true for a process of OTP, Elixir or Quorate, and if it has exited.
 -spec is_system(pid()) -> boolean().
@@ -91,6 +98,9 @@ name(Pid) ->
     end.
 
 %% Internals
+
+is_below({file, File}, Top) when is_list(File), is_list(Top) -> lists:prefix(Top, File);
+is_below(_, _) -> false.
 
 module(Pid) -> element(1, proc_lib:translate_initial_call(Pid)).
 

@@ -1,12 +1,12 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc Finds the hints that the saves and restores of a durable tree show: `monotonic_time',
-%% `anonymous_function', `founder', `ignored_down' and `state_from_database'. Jobs and servers send
-%% them to the wrapper, which knows the start arguments and the host. Each process tells each reason
-%% once.
+%% `anonymous_function', `founder', `ignored_down', `looked_up_pid', `state_from_database' and
+%% `duplicate_child'. Jobs and servers send them to the wrapper, which knows the start arguments and
+%% the host. Each process tells each reason once.
 -module(quorate_tree_state_hints).
 
--export([saved/2, may_load/2, compare/3, report/3, is_monotonic/1]).
+-export([saved/2, may_load/2, restored/2, compare/3, report/3, is_monotonic/1]).
 
 -include("../quorate_tree.hrl").
 
@@ -30,8 +30,10 @@ saved(Path, #proc{kind = server, reading = #{format := 3} = Reading, saves = Sav
                false -> Before#proc{saves = Saves + 1}
            end,
     case Reading of
-        #{evidence := Evidence} -> ignored_down(Evidence, founder(Path, Evidence, Proc));
-        #{} -> Proc
+        #{evidence := Evidence} ->
+            looked_up_pid(ignored_down(Evidence, founder(Path, Evidence, Proc)));
+        #{} ->
+            looked_up_pid(Proc)
     end;
 saved(_, Proc) ->
     Proc.
@@ -40,12 +42,30 @@ saved(_, Proc) ->
 %% time. A child that restarts alone may have got its state from a sibling.
 -spec may_load(#proc{}, #tree{}) -> boolean().
 may_load(#proc{saved = {restore, #{init_hash := Earlier} = Entry}, module = Module, rule = Rule,
-               first = #{hash := Hash, after_start := false}},
+               first = #{hash := Hash}},
          #tree{options = #{durable := true}, has_restarts = false})
   when Hash =/= Earlier, is_atom(Rule) ->
     quorate_tree_code:is_same(Entry, Module);
 may_load(_, _) ->
     false.
+
+%% @doc Takes the tree before and after the restore of its start. Only a watcher knows who has
+%% started a child.
+-spec restored(Before :: #tree{}, After :: #tree{}) -> ok.
+restored(#tree{root = #proc{saved = {restore, Entry}, children = Children}, resets = [],
+               options = #{durable := true}} = Before, After) when map_size(Children) > 0 ->
+    Dynamic = maps:from_keys([Proc#proc.pid || Proc <- quorate_tree_walk:procs(Before),
+                                               is_dynamic(Proc)], true),
+    Unmatched = [{Pid, Module}
+                 || #proc{saved = #{}, children = Below} <- quorate_tree_walk:procs(After),
+                    #proc{saved = none, pid = Pid, module = Module} <- maps:values(Below),
+                    is_map_key(Pid, Dynamic)],
+    case Unmatched =/= [] andalso has_same_code(Entry) of
+        true -> quorate_tree_watcher:unmatched(Unmatched, After#tree.wrapper);
+        false -> ok
+    end;
+restored(_, _) ->
+    ok.
 
 %% @doc The monotonic clock begins at a huge negative number, which few other values resemble.
 -spec is_monotonic(term()) -> boolean().
@@ -64,8 +84,11 @@ is_monotonic(_) ->
 -spec compare(module(), Saved :: term(), Fresh :: term()) -> ok.
 compare(Module, Saved, Fresh) ->
     case Saved =:= Fresh andalso not quorate_tree_evidence:has_asked() of
-        true -> send({Module, state_from_database, #{}}, self());
-        false -> ok
+        true ->
+            Evidence = quorate_tree_evidence:after_start(),
+            send({Module, state_from_database, Evidence#{callback => #{name => init}}}, self());
+        false ->
+            ok
     end.
 
 %% In the wrapper
@@ -76,10 +99,10 @@ report({if_argument, Founders, Finding}, {_, _, Args} = Start, Host) ->
         true -> report(Finding, Start, Host);
         false -> ok
     end;
-report({Module, Reason, Evidence}, _, Host) ->
+report({Module, Reason, _} = Finding, _, Host) ->
     case Reason =:= state_from_database andalso has_outside_table(Module) of
         true -> ok;
-        false -> quorate_tree_hints:report(Host, Module, Reason, Evidence)
+        false -> quorate_tree_hints:tell(Finding, Host)
     end.
 
 %% Internals
@@ -111,7 +134,7 @@ founder(Path, #{outlived := Pids} = Evidence, #proc{module = Module, saved = Ent
     IsExcused = has_hinted({founder, hd(Pids)}, Proc)
         orelse quorate_tree_item:has(mail, quorate_tree_waits_stored:items(Entry))
         orelse Guard =:= works andalso maps:find(restoring, Evidence) =:= {ok, false},
-    Finding = {Module, founder, #{guard => Guard}},
+    Finding = {Module, founder, #{guard => Guard, callback => #{name => init}}},
     case IsExcused of
         true -> Proc;
         false -> tell({founder, hd(Pids)}, if_argument(Pids, Finding, Proc), Proc)
@@ -133,16 +156,40 @@ guard(_, _) -> works.
 has_any(Pids, Term) ->
     lists:any(fun({Handle, _}) -> lists:member(Handle, Pids) end, quorate_tree_terms:handles(Term)).
 
-ignored_down(#{ignores_down := true}, #proc{pid = Pid, module = Module, first = First} = Proc) ->
-    case has_hinted(ignored_down, Proc) orelse map_get(after_start, First) of
-        true ->
-            Proc;
-        false ->
-            _ = quorate_tree_after_start:is_used(Pid) orelse send({Module, ignored_down, #{}}, Pid),
-            with_hinted(ignored_down, Proc)
+ignored_down(#{ignores_down := true} = Evidence, #proc{module = Module} = Proc) ->
+    Finding = {Module, ignored_down, maps:with([after_start], Evidence)},
+    case has_hinted(ignored_down, Proc) of
+        true -> Proc;
+        false -> tell(ignored_down, Finding, Proc)
     end;
 ignored_down(_, Proc) ->
     Proc.
+
+%% Most states have no pids but those of their members, which aren't among these handles.
+looked_up_pid(#proc{reading = #{body := {_, Handles, _}}, pid = Pid, module = Module} = Proc) ->
+    Relays = [Handle || not has_hinted(looked_up_pid, Proc), {Handle, _} <- Handles, is_pid(Handle),
+                        quorate_tree_name_table:address(Handle) =/= error],
+    case Relays =:= [] orelse monitors_all(Pid, Relays) of
+        true -> Proc;
+        false -> tell(looked_up_pid, {Module, looked_up_pid, #{}}, Proc)
+    end.
+
+monitors_all(Pid, Relays) ->
+    case process_info(Pid, monitors) of
+        {monitors, Monitors} -> lists:usort(Relays) -- [Each || {process, Each} <- Monitors] =:= [];
+        undefined -> true
+    end.
+
+is_dynamic(#proc{kind = Kind, rule = Rule, has_id = HasId, origin = Origin}) ->
+    lists:member(Kind, [server, supervisor]) andalso Rule =/= fresh
+        andalso (not HasId orelse Origin =/= init).
+
+has_same_code(Root) ->
+    lists:all(fun({_, #{code := _, module := Module} = Entry}) ->
+                      quorate_tree_code:is_same(Entry, Module);
+                 (_) ->
+                      true
+              end, quorate_tree_value:entries([], Root)).
 
 anonymous_function(#proc{module = Module, saved = Entry} = Proc) ->
     case [Of || not has_hinted(anonymous_function, Proc), Part <- quorate_tree_value:parts(Entry),

@@ -1,27 +1,23 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc Watches one start of a durable tree for a minute, and reports what quorate_tree_effects
+%% @doc Watches a durable tree for a while after one start, and reports what quorate_tree_effects
 %% finds in its trace. The watcher is a child of the collector, so the tree never waits for it. See
 %% "Watched starts" in ../README.md.
 -module(quorate_tree_watcher).
 
--export([start/3, started/2, await/0]).
--export([hooked/1, handles/1, trace_sends/1, needs_sends/0]).
+-export([start/3, started/2, unmatched/2, await/0]).
 
 -include("../quorate_tree.hrl").
 
-%% In a server: until when it marks its messages, and then `over'.
--define(KEY, '$quorate_tree_watcher').
 %% Their start functions take the user's module.
 -define(BEHAVIOURS, [gen_server, gen_statem, supervisor, 'Elixir.GenServer', 'Elixir.Supervisor',
                      'Elixir.DynamicSupervisor', 'Elixir.GenStateMachine', 'Elixir.Agent']).
--define(WATCH_MS, 60000).
 %% As long as a restore waits for tasks.
 -define(TASKS_MS, 2000).
 -define(POLL_MS, 10).
 -define(ANSWER_MS, 5000).
 
--record(watch, {tell :: fun((quorate_tree_effects:verdict()) -> ok),
+-record(watch, {tell :: fun((quorate_tree_hints:verdict()) -> ok),
                 until :: quorate_deadline:deadline(),
                 pending = [] :: [TraceMessage :: tuple()], % the last to arrive comes first
                 effects :: quorate_tree_effects:effects()}).
@@ -30,7 +26,7 @@
 -spec start({module(), atom(), [term()]}, IsRestore :: boolean(), quorate_tree_host:host()) -> ok.
 start({Module, _, Args}, IsRestore, Host) ->
     {Wrapper, Leader, Tell} = {self(), group_leader(), teller(Host)},
-    Run = fun() -> run(Wrapper, Tell, quorate_tree_effects:new(Leader)) end,
+    Run = fun(Ms) -> run(Wrapper, Tell, quorate_tree_effects:new(Leader), Ms) end,
     Code = code(Module, Args),
     case quorate_tree_collector:is_following()
         andalso quorate_tree_collector:watch({start, {Code, IsRestore}, mode(Host), Run}) of
@@ -54,55 +50,16 @@ started(Procs, Wrapper) ->
             ok
     end.
 
+%% @doc Takes the children that a start has added to the restored ones.
+-spec unmatched([{pid(), module()}], Wrapper :: pid()) -> ok.
+unmatched(Children, Wrapper) ->
+    _ = [Watcher ! {unmatched, Children} || Watcher <- quorate_tree_watches:watcher(Wrapper)],
+    ok.
+
 %% @doc Returns once the watchers of this virtual machine have reported all that has happened so
 %% far. It waits up to 2 s for the tasks that their servers have started with.
 -spec await() -> ok.
 await() -> await(quorate_deadline:in(?TASKS_MS)).
-
-%% In a server
-
-%% @doc From now on its hook tells which message it handles.
--spec hooked(Wrapper :: pid()) -> ok.
-hooked(Wrapper) ->
-    case quorate_tree_watches:is_watched(Wrapper) of
-        true ->
-            _ = put(?KEY, quorate_deadline:in(?TASKS_MS)),
-            quorate_tree_trace:mark({handles, none});
-        false ->
-            ok
-    end.
-
--spec handles(quorate_tree_otp:message()) -> ok.
-handles(Event) ->
-    case get(?KEY) of
-        Until when is_integer(Until), Event =/= done ->
-            Key = case {quorate_deadline:left(Until), Event} of
-                      {0, _} -> _ = put(?KEY, over), none;
-                      {_, {message, Message}} -> quorate_tree_effects:key(Message);
-                      _ -> none
-                  end,
-            quorate_tree_trace:mark({handles, Key});
-        _ ->
-            ok
-    end.
-
-%% @doc Has the collector record the caller's sends (`sent' in quorate_tree_waits.hrl). After a
-%% watch the collector turns that flag off at the first send, so it must not be behind.
--spec trace_sends(own | #{}) -> ok.
-trace_sends(Sent) ->
-    ok = quorate_tree_trace:mark({sent, Sent}, true),
-    case get(?KEY) of
-        undefined ->
-            ok;
-        _ ->
-            ok = quorate_tree_runtime:await_trace(self()),
-            ok = quorate_tree_collector:catch_up(),
-            quorate_tree_trace:mark({sent, Sent}, true)
-    end.
-
-%% @doc Returns whether a watcher or `check/3' may want to see all sends of the caller.
--spec needs_sends() -> boolean().
-needs_sends() -> get(?KEY) =/= undefined orelse quorate_tree_names:surroundings() =:= check.
 
 %% Internals: in the tree
 
@@ -116,9 +73,10 @@ code(Module, Args) ->
 mode(none) ->
     check;
 mode(_) ->
-    case quorate_mode:is_local_or_development() of
-        true -> development;
-        false -> cluster
+    case {quorate_mode:is_development(), quorate_mode:is_local_or_development()} of
+        {true, _} -> development;
+        {false, true} -> local;
+        {false, false} -> cluster
     end.
 
 %% Whether `restoring/0' can be true for this server.
@@ -132,19 +90,21 @@ guard(#proc{pid = Pid, name = undefined}, Wrapper) ->
 guard(_, _) ->
     works.
 
-teller(none) ->
-    quorate_tree_checking:recorder();
 teller(Host) ->
-    fun({Module, Reason, refuted}) -> quorate_tree_hints:clear(Host, Module, Reason);
-       ({Module, Reason, Evidence}) -> quorate_tree_hints:report(Host, Module, Reason, Evidence)
-    end.
+    To = case Host of
+             none -> quorate_tree_checking:recorder();
+             _ -> Host
+         end,
+    fun(Verdict) -> quorate_tree_hints:tell(Verdict, To) end.
 
 %% For a server that crashes in any tree, long after its start. It has usually exited before anyone
 %% can ask for its tree, so the hint names the last watched tree with its module.
 on_crash(none) ->
     none;
 on_crash(Host) ->
-    fun(Pid, Module) -> run(Pid, teller(Host), quorate_tree_effects:of_crash(Pid, Module)) end.
+    fun(Pid, Module, Ms) ->
+            run(Pid, teller(Host), quorate_tree_effects:of_crash(Pid, Module), Ms)
+    end.
 
 await(Until) ->
     _ = quorate_tree_watches:watchers() =/= [] andalso quorate_tree_collector:await_events(),
@@ -167,15 +127,16 @@ ask(Watcher) ->
 
 %% Internals: in the watcher
 
-run(Pid, Tell, Effects) ->
+run(Pid, Tell, Effects, Ms) ->
     _ = erlang:monitor(process, Pid),
-    loop(#watch{tell = Tell, until = quorate_deadline:in(?WATCH_MS), effects = Effects}).
+    loop(#watch{tell = Tell, until = quorate_deadline:in(Ms), effects = Effects}).
 
 loop(#watch{pending = Pending, until = Until} = Watch) ->
     receive
         {in_order, Time, News} -> handle(News, judge_until(Time, Watch));
         {'DOWN', _, process, _, _} -> after_events(stop, Watch);
-        incomplete -> loop(judge(incomplete, Watch));
+        {incomplete, Ms} ->
+            loop(judge(incomplete, Watch#watch{until = min(Until, quorate_deadline:in(Ms))}));
         Event when element(1, Event) =:= trace_ts, Pending =:= [] ->
             after_events(events, Watch#watch{pending = [Event]});
         Event when element(1, Event) =:= trace_ts -> loop(Watch#watch{pending = [Event | Pending]});

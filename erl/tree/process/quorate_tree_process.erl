@@ -106,8 +106,14 @@ add_timeouts({Timeouts, _}, First, Reading) ->
 -spec after_start(Message :: term()) -> ok.
 after_start(Message) ->
     Attach = fun(Wrapper) -> attach(self(), Wrapper) end,
-    ok = quorate_tree_after_start:request(Message, {get(?KEY) =/= undefined, Attach}),
-    quorate_tree_trace:mark({after_start, quorate_tree_effects:key(Message)}).
+    HasHook = get(?KEY) =/= undefined,
+    Callbacks = case HasHook of
+                    true -> [];
+                    false -> [quorate_tree_marks:callback(Message)]
+                end,
+    ok = quorate_tree_evidence:uses_after_start(Callbacks),
+    ok = quorate_tree_after_start:request(Message, {HasHook, Attach}),
+    quorate_tree_trace:mark({after_start, quorate_tree_marks:key(Message), Callbacks}).
 
 -spec restoring() -> boolean().
 restoring() -> get(?KEY) =:= undefined andalso quorate_tree_restoring:ask().
@@ -139,6 +145,7 @@ read(Rule, {durable, Mode}, State) ->
     #own{wrapper = Wrapper, first = #{stamps := Stamps}} = get(?KEY),
     ok = quorate_tree_activity:was_read(Reading, Wrapper, Stamps),
     ok = quorate_tree_crashes:was_read(),
+    ok = quorate_tree_marks:saw_state(State),
     quorate_tree_evidence:add_to(
       Reading#{format => 3, body := {Bytes, quorate_tree_members:without(Handles), Words}});
 read(Rule, Mode, State) ->
@@ -201,6 +208,7 @@ put_back(Saved, Convert, Fresh) ->
             #{} -> []
         end,
     maps:foreach(fun put_part/2, Saved),
+    ok = quorate_tree_marks:forget_state(),
     {State, Canceled} = case Saved of
                             #{state := Old} -> follow_moves(Saved, Convert(Old, Fresh), Fresh);
                             #{} -> {Fresh, []}
@@ -266,6 +274,7 @@ own(Wrapper, State) ->
 examine(Wrapper, Behaviour, Given) ->
     Attach = fun(Pid) -> attach(Pid, Wrapper) end,
     Stamps = quorate_tree_hook:start(Wrapper, Attach, Given),
+    ok = quorate_tree_marks:hooked(Wrapper, Given),
     {Timers, Returned} = quorate_tree_waits_read:first(Wrapper),
     {Links, Monitors} = ties(),
     {State, Others, Ties} =

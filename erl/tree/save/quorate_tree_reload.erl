@@ -10,7 +10,7 @@
 %% '''
 %%
 %% Older code can't restore a newer state, so after a downgrade the tree stays, for the user to
-%% convert it, and refuses calls. Only a state that older code has touched anyway causes the restart.
+%% convert it, and refuses calls. It restarts only if older code touches a state anyway.
 -module(quorate_tree_reload).
 
 -export([versions/1, has_changed/1, too_new/2]).

@@ -26,12 +26,12 @@
 -spec info(#tree{}, non_neg_integer(), quorate_tree_host:host()) -> quorate_tree:info().
 info(Tree, Rollbacks, Host) ->
     Procs = lists:keysort(1, quorate_tree_walk:list(Tree)),
-    #{children => [child(Path, Proc, Host) || {Path, Proc} <- Procs],
+    Hinted = [Module || quorate_tree_spec:is_durable(Tree#tree.options), Module <- modules(Procs)],
+    (quorate_tree_hint_table:info(Hinted))#{
+      children => [child(Path, Proc, Host) || {Path, Proc} <- Procs],
       not_carried => quorate_tree_losses:for_tree(problems(Procs), Tree#tree.options),
       rollbacks => Rollbacks,
       hints => quorate_tree_losses:for_tree(hints(Procs, Tree) ++ rules(Tree), Tree#tree.options),
-      advice => [Each || quorate_tree_spec:is_durable(Tree#tree.options),
-                         Each <- quorate_tree_hint_table:of_modules(modules(Procs))],
       interrupted => interrupted(Procs, Tree),
       awake => [#{path => Path, module => Module, reason => Reason}
                 || {Path, #proc{module = Module} = Proc} <- Procs, Reason <- awake(Proc)],

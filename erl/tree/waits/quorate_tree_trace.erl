@@ -7,7 +7,7 @@
 
 -export([new/0, delete/1, patterns/0, put_patterns/2, delete_patterns/2]).
 -export([follow/3, release/3, is_following/2, probe/1, mark/1, mark/2, arguments/0]).
--export([tracer/2, has_session/1, effects/0, reporters/0, local_data/0, terminates/1]).
+-export([tracer/2, has_session/1, effects/0, queries/0, reporters/0, local_data/0, terminates/1]).
 
 -export_type([trace/0, pattern/0]).
 
@@ -23,10 +23,16 @@
                 {'Elixir.Registry', register}, {'Elixir.Registry', unregister}, {pg, join},
                 {pg, leave}, {net_kernel, monitor_nodes}, {erlang, monitor_node},
                 {'Elixir.Registry', update_value}, {'Elixir.Registry', unregister_match}]).
--define(WRITES, [{file, [write_file]}, {'Elixir.Ecto.Repo.Queryable', [update_all, delete_all]},
+-define(WRITES, [{'Elixir.Ecto.Repo.Queryable', [update_all, delete_all]},
                  {'Elixir.Ecto.Repo.Schema',
                   [insert, 'insert!', insert_all, update, 'update!', delete, 'delete!',
                    insert_or_update, 'insert_or_update!']}]).
+-define(QUERIES, [all, all_by, one, 'one!', get, 'get!', get_by, 'get_by!', reload, 'reload!',
+                  aggregate, 'exists?']).
+-define(RAW_QUERIES, [{'Elixir.Ecto.Adapters.SQL', [query, 'query!']}]).
+-define(STORES, [{file, [write_file]}, {'Elixir.File', [write, 'write!', cp, 'cp!']},
+                 {persistent_term, [put]}]).
+-define(OPENS, [{file, [open]}, {'Elixir.File', [open, 'open!']}]).
 -define(TABLE_WRITES, [insert, insert_new, update_counter, update_element]).
 -define(LOOKUPS, [lookup, whereis_name]).
 -define(TASKS, [async, async_nolink, start_child]).
@@ -51,12 +57,20 @@ patterns() -> waits() ++ cancellations() ++ work() ++ marks() ++ shutdowns() ++ 
 %% that takes one of them costs no timer.
 -spec effects() -> [pattern()].
 effects() ->
-    Arities = lists:seq(0, 8),
-    [{Function, message(writes)} || {Module, Names} <- ?WRITES,
-                                    Function <- existing(Module, Names, Arities)]
-        ++ [{Function, message(monitors)}
-            || Function <- existing(pg, [monitor, monitor_scope], Arities)]
-        ++ reporters().
+    Opens = [{Args, [], [{message, {{opens, '$1', {caller_line}}}}]}
+             || Args <- [['_', '$1'], ['_', '$1', '_']]],
+    [{Function, Match}
+     || {Functions, Match} <- [{?WRITES, message(writes)}, {?RAW_QUERIES, message(reads)},
+                               {?STORES, message({{stores, {caller_line}}})}, {?OPENS, Opens},
+                               {[{pg, [monitor, monitor_scope]}], message(monitors)}],
+        {Module, Names} <- Functions, Function <- existing(Module, Names, lists:seq(0, 8))]
+        ++ queries() ++ reporters().
+
+%% @doc `check/3' leaves out what happens within a query, so it needs to see the end.
+-spec queries() -> [pattern()].
+queries() ->
+    [{Function, [{'_', [], [{exception_trace}]}]}
+     || Function <- existing(?QUERY_MODULE, ?QUERIES, lists:seq(0, 5))].
 
 %% @doc What the handlers of the log and of telemetry do is no effect of their caller.
 -spec reporters() -> [pattern()].
@@ -155,7 +169,7 @@ existing(Module, Names, Arities) ->
     [{Module, Name, Arity} || code:ensure_loaded(Module) =:= {module, Module}, Name <- Names,
                               Arity <- Arities, erlang:function_exported(Module, Name, Arity)].
 
-message(Atom) -> [{'_', [], [{message, Atom}]}].
+message(Term) -> [{'_', [], [{message, Term}]}].
 
 first_argument() -> [{['$1'], [], [{message, '$1'}]}, {['$1', '_'], [], [{message, '$1'}]}].
 

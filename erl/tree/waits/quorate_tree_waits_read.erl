@@ -29,7 +29,6 @@
 %% @doc Takes all that the process has begun so far for the work of `init'. Returns those timers.
 -spec first(Wrapper :: pid()) -> {[reference()], InitReturned :: integer()}.
 first(Wrapper) ->
-    ok = quorate_tree_watcher:hooked(Wrapper),
     ok = quorate_tree_collector:tell({server, Wrapper}),
     {Generation, #events{waits = Seen} = Events} = take_if_followed(),
     Waits = maps:map(fun(_, #wait{how = monitor} = Wait) -> Wait#wait{how = first_monitor};
@@ -59,7 +58,6 @@ event(Event) ->
     ok = quorate_tree_timeout:event(Event),
     ok = quorate_tree_crashes:event(Event),
     ok = quorate_tree_work:event(Event),
-    ok = quorate_tree_watcher:handles(Event),
     case get(?CAUSE) of
         {Last, Unseen} when Event =/= done -> _ = put(?CAUSE, mark_cause(Event, Last, Unseen)), ok;
         _ -> ok
@@ -228,12 +226,12 @@ release() ->
 listen() ->
     ok = end_cause(),
     _ = put(?CAUSE, [get(?CAUSE)]),
-    quorate_tree_watcher:trace_sends(#{}).
+    quorate_tree_marks:trace_sends(#{}).
 
 -spec sent() -> [{To :: term(), Hash :: integer()}].
 sent() ->
     _ = put(?CAUSE, hd(get(?CAUSE))),
-    ok = quorate_tree_trace:mark({cause, none}, quorate_tree_watcher:needs_sends()),
+    ok = quorate_tree_trace:mark({cause, none}, quorate_tree_marks:needs_sends()),
     {Known, #events{sent = Sent}} = update(),
     ok = keep(Known),
     case Sent of
@@ -293,7 +291,7 @@ take_if_followed() ->
 %% Tells the collector what the next timers succeed. A timer of `init' may start a loop by a
 %% message, so the sends of its first handling are traced too.
 mark_cause(Event, sends, Unseen) ->
-    ok = quorate_tree_trace:mark({sent, none}, quorate_tree_watcher:needs_sends()),
+    ok = quorate_tree_trace:mark({sent, none}, quorate_tree_marks:needs_sends()),
     mark_cause(Event, unknown, Unseen);
 mark_cause(Event, Last, Unseen) ->
     Cause = case Event of
@@ -303,7 +301,7 @@ mark_cause(Event, Last, Unseen) ->
     _ = Cause =:= Last orelse quorate_tree_trace:mark({cause, Cause}),
     case lists:partition(fun(Kind) -> {Kind} =:= Cause end, Unseen) of
         {[], _} -> {Cause, Unseen};
-        {_, Rest} -> ok = quorate_tree_watcher:trace_sends(own), {sends, Rest}
+        {_, Rest} -> ok = quorate_tree_marks:trace_sends(own), {sends, Rest}
     end.
 
 set_at(Began, #events{started = Started}) when is_integer(Started), Began =< Started -> init;

@@ -6,9 +6,9 @@
 %% never rolls back, and waits for its turn on a busy node (quorate_checkpoint_scheduler). A saved
 %% call needs no write if its snapshot equals the last one that was acknowledged.
 %%
-%% A call that isn't saved is usually a read, and a checkpoint costs far more than a saved read. So a
+%% A call that isn't saved is usually a read, and a checkpoint costs more than a saved read. So a
 %% tree of one server is probed first (quorate_tree_shortcut), at most twice a second. Until then
-%% that server sends no further notice, and so a stream of reads costs nothing each.
+%% that server sends no further notice, so further reads add no cost.
 -module(quorate_tree_changes).
 
 -export([note/1, note/2, tell/1, keep/2, needs_write/1, written/2, checkpointed/3]).
@@ -30,18 +30,18 @@ note(_, Wrapper) ->
 
 %% @doc A server has replied to a call. The wrapper may get `{?TAG, probe}'.
 -spec replied(quorate_tree_hook:stamp(), #wrapper{}) -> #wrapper{}.
-replied(Stamp, #wrapper{probe_at = At} = Wrapper) ->
-    case may_probe(Wrapper) andalso (At =:= undefined orelse quorate_deadline:left(At)) of
-        false -> note(Stamp, Wrapper);
-        Ms when is_integer(Ms), Ms > 0 -> _ = erlang:send_after(Ms, self(), {?TAG, probe}), Wrapper;
-        _ -> probe(Wrapper)
+replied(Stamp, Wrapper) ->
+    case {may_probe(Wrapper), ms_until_probe(Wrapper)} of
+        {false, _} -> note(Stamp, Wrapper);
+        {true, 0} -> probe(Wrapper);
+        {true, Ms} -> _ = erlang:send_after(Ms, self(), {?TAG, probe}), Wrapper
     end.
 
 -spec probe(#wrapper{}) -> #wrapper{}.
 probe(#wrapper{tree = Tree, quick = Quick} = Wrapper) ->
-    case may_probe(Wrapper) andalso quorate_tree_shortcut:probe(Tree, Quick) of
-        ok -> Wrapper#wrapper{probe_at = quorate_deadline:in(?PROBE_MS)};
-        _ -> note(Wrapper)
+    case may_probe(Wrapper) andalso quorate_tree_shortcut:probe(Tree, Quick) =:= ok of
+        true -> Wrapper#wrapper{probe_at = quorate_deadline:in(?PROBE_MS)};
+        false -> note(Wrapper)
     end.
 
 %% @doc Called whenever the wrapper has handled a message.
@@ -97,6 +97,9 @@ may_probe(#wrapper{options = #{durable := true} = Options, tree = #tree{options 
     quorate_tree_control:is_running(Control) andalso not quorate_tree_control:is_saving(Control);
 may_probe(_) ->
     false.
+
+ms_until_probe(#wrapper{probe_at = undefined}) -> 0;
+ms_until_probe(#wrapper{probe_at = At}) -> quorate_deadline:left(At).
 
 differs_only_in_timeouts({_, _, #{root := Old} = Before}, {_, _, #{root := New} = After}) ->
     Before#{root := New} =:= After andalso is_alike(Old, New).

@@ -96,8 +96,9 @@ loop(#wrapper{parent = Parent, control = Control} = Before) ->
         {?TAG, {replied, Stamp}} ->
             loop(quorate_tree_changes:replied(Stamp, Wrapper));
         {?TAG, {hint, Notice}} ->
-            ok = quorate_tree_state_hints:report(Notice, Wrapper#wrapper.start,
-                                                 Wrapper#wrapper.host),
+            #wrapper{options = Options, start = Start, host = Host} = Wrapper,
+            _ = quorate_tree_spec:is_durable(Options)
+                andalso quorate_tree_state_hints:report(Notice, Start, Host),
             rest(Wrapper);
         {?TAG, {checkpointed, Value, Version}} ->
             rest(quorate_tree_changes:checkpointed(Value, Version, Wrapper));

@@ -74,6 +74,16 @@ compile(Module, Text) ->
                                   [debug_info]),
     {Module, Beam, ""}.
 
+%% Compiles a module into a folder of the code path, with debug information, and loads it.
+install(Module, Source, Dir) ->
+    File = filename:join(Dir, atom_to_list(Module) ++ ".erl"),
+    ok = file:write_file(File, Source),
+    {ok, Module} = compile:file(File, [debug_info, report_errors, {outdir, Dir}]),
+    true = code:add_patha(Dir),
+    _ = code:purge(Module),
+    {module, Module} = code:load_file(Module),
+    ok.
+
 %% Returns whether a process, or a function, is traced for a watch.
 is_traced(Subject) ->
     {_, Session} = persistent_term:get(quorate_tree_collector),

@@ -296,7 +296,8 @@ end).
 
 each_message_is_complete(Config) -> fresh(Config, fun() ->
     [begin
-         Message = quorate_tree_hint_text:message(Module, Reason, #{}),
+         Text = quorate_tree_hint_text:text(Module, Reason, #{}),
+         Message = quorate_tree_hint_text:message(Module, Reason, Text),
          ?assertNotEqual(nomatch, string:prefix(Message, Name)),
          ?assertNotEqual(nomatch, string:find(Message, [Accept, atom_to_list(Reason), "]}"])),
          ?assertEqual(Reason =:= state_from_database, string:find(Message, "fresh") =/= nomatch),
