@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 defmodule Game.DurabilityTest do
-  use Quorate.Case, async: true, delete_trees: true
+  use Quorate.Case, async: true, delete_trees: true, strict_trees: true
 
   alias Game.{Chat, Table}
 
@@ -18,12 +18,8 @@ defmodule Game.DurabilityTest do
       Chat.say(room, "ann", "hello")
     end
 
-    assert {:ok, %{not_carried: [], warnings: []}} =
-             Quorate.Tree.check(
-               {Game.Room, {room, think_ms: 20_000}},
-               [durable: true, other_trees: false],
-               play
-             )
+    assert {:ok, %{not_carried: [], warnings: [], advice: []}} =
+             Quorate.Tree.check({Game.Room, {room, think_ms: 20_000}}, [durable: true], play)
   end
 
   test "a move, the chat and the bot's thinking outlive a crash", %{room: room} do

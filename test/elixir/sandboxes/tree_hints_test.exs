@@ -32,13 +32,17 @@ defmodule Quorate.TreeHintsTest do
   defmodule Game.Meter, do: def(read, do: 7)
 
   defmodule Game.Bank do
-    def balance(id), do: :persistent_term.get(id, 0)
-    def deposit(id, sum), do: :persistent_term.put(id, balance(id) + sum) && balance(id)
+    def balance(_id), do: Agent.get(Game.Bank, & &1)
+    def deposit(_id, sum), do: Agent.get_and_update(Game.Bank, &{&1 + sum, &1 + sum})
   end
+
+  defmodule Game.Traders, do: def(start_trader, do: :started)
   """
 
   @shell ~S"""
   {:ok, _} = InShell |> Trees.start(nil) |> Quorate.Tree.info()
+  # The hints of a module are collected for a moment.
+  :quorate_tree_hint_table.log("Elixir.InShell")
   Logger.flush()
   IO.puts("The suite begins.")
   """
@@ -82,10 +86,12 @@ defmodule Quorate.TreeHintsTest do
 
     test "runs the cures of the manual" do
       {:ok, lobby} = GenServer.start_link(Game.Lobby, nil, name: Game.Lobby)
+      {:ok, _} = Agent.start_link(fn -> 0 end, name: Game.Bank)
       founder = spawn(fn -> Process.sleep(:infinity) end)
 
       for {module, argument, request} <- [
             {:start_effect, 7, nil},
+            {:duplicate_child, nil, nil},
             {:founder, founder, nil},
             {:pid_handed_out, 7, :join},
             {:monotonic_time, nil, :left},
@@ -119,20 +125,29 @@ defmodule Quorate.TreeHintsTest do
 
   setup_all do
     script = """
-    Application.put_all_env(quorate: [member: :local, data_dir: :temporary])
+    Application.put_all_env(quorate: [member: :local, data_dir: :temporary, defaults: "0.13"])
     {:ok, _} = Application.ensure_all_started(:logger)
     {:ok, _} = Application.ensure_all_started(:quorate)
     ExUnit.start(autorun: false, colors: [enabled: false], timeout: 180_000)
-    for code <- System.argv(), do: Code.eval_string(code)
+    [dir, trees, cures | rest] = System.argv()
+
+    for {module, beam} <- Code.compile_string(trees <> cures, "cures.ex"),
+        do: File.write!(Path.join(dir, "\#{module}.beam"), beam)
+
+    for code <- rest, do: Code.eval_string(code)
     """
 
+    dir = Path.join(System.tmp_dir!(), "quorate-cures-#{System.pid()}")
+    File.mkdir_p!(dir)
+    on_exit(fn -> File.rm_rf!(dir) end)
+
     cures =
-      for hint <- :quorate_tree_config.hints(), into: "" do
+      for hint <- :quorate_tree_config.hints(), @page =~ "example: #{hint} ", into: "" do
         "defmodule Module.concat(Cure, :#{hint}) do\nuse GenServer\n#{example(hint)}end\n"
       end
 
     ebin = Application.app_dir(:quorate, "ebin")
-    arguments = ["-pa", ebin, "-e", script, "--", @trees, cures, @shell, @suite]
+    arguments = ["-pa", ebin, "-pa", dir, "-e", script, "--", dir, @trees, cures, @shell, @suite]
     {output, _} = System.cmd("elixir", arguments, stderr_to_stdout: true)
     assert [shell, suite] = String.split(output, "The suite begins.")
     %{shell: shell, suite: suite}
@@ -141,7 +156,8 @@ defmodule Quorate.TreeHintsTest do
   test "a hint is logged if no suite runs, although ExUnit has been started", %{shell: shell} do
     [_, sample] = Regex.run(~r/"game:7": (.*?)\n```/s, @page)
     assert shell =~ ~r/\[warn(ing)?\] +quorate: hint for tree/
-    assert shell =~ sample |> String.replace("\n", " ") |> String.replace("Game.Turn", "InShell")
+    sample = sample |> String.replace("\n", " ") |> String.replace("Game.Turn", "InShell")
+    assert shell =~ String.replace(sample, "lib/game/turn.ex:12", "cures.ex:14")
   end
 
   test "only strict tests with a hint of their own fail", %{suite: suite} do

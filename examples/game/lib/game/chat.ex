@@ -6,20 +6,19 @@ defmodule Game.Chat do
   @kept 100
 
   def start_link(room), do: GenServer.start_link(__MODULE__, nil, name: Game.name(room, :chat))
-  def say(room, who, text), do: GenServer.cast(Game.name(room, :chat), {:say, who, text})
+  def say(room, who, text), do: GenServer.call(Game.name(room, :chat), {:say, who, text})
   def lines(room), do: GenServer.call(Game.name(room, :chat), :lines)
 
   @impl true
   def init(nil), do: {:ok, {:ets.new(:lines, [:ordered_set]), 0}}
 
   @impl true
-  def handle_cast({:say, who, text}, {table, count}) do
+  def handle_call({:say, who, text}, _from, {table, count}) do
     :ets.insert(table, {count, who, text})
     :ets.delete(table, count - @kept)
-    {:noreply, {table, count + 1}}
+    {:reply, :ok, {table, count + 1}}
   end
 
-  @impl true
   def handle_call(:lines, _from, {table, _} = state),
     do: {:reply, for({_, who, text} <- :ets.tab2list(table), do: {who, text}), state}
 end

@@ -48,7 +48,7 @@ defmodule Game.Table do
 
   def handle_info({:timeout, timer, :grace}, %{grace: timer} = table) do
     Task.start(Game, :close, [table.rules.room])
-    {:noreply, table}
+    {:noreply, close_if_empty(table)}
   end
 
   def handle_info({:timeout, _canceled, _}, table), do: {:noreply, table}
