@@ -10,6 +10,7 @@
                  spec :: quorate_spec:child(),
                  options :: map(),
                  freeze = none :: quorate_freeze:freeze() | none,
+                 asked = quorate_freeze:new() :: quorate_freeze:freeze(), % a tree that is busy
                  reductions = #{} :: #{pid() => non_neg_integer()}}). % at the last look
 
 -define(SUSPEND_MS, 3000).
@@ -114,18 +115,31 @@ order({checkpoint, Number, Timers}, Before) ->
 order({options, Options}, Parent) ->
     Parent#parent{options = Options};
 order(stop, #parent{options = #{checkpoint := #{}}} = Parent) ->
-    stop(Parent);
+    stop(withdraw(Parent));
 order(stop, Parent) ->
     stop(resume(Parent)).
 
-suspend(#parent{child = Child} = Parent) ->
+%% A tree isn't resumed between two attempts, since that would give a slow call its grace back.
+suspend(#parent{child = Child, spec = #{start := {quorate_tree, _, _}}} = Parent) ->
+    case quorate_freeze:add([Child], quorate_deadline:in(?SUSPEND_MS), quorate_freeze:new()) of
+        {ok, _} -> freeze(Parent#parent{asked = quorate_freeze:new()});
+        {timeout, Asked} -> Parent#parent{asked = Asked}
+    end;
+suspend(Parent) ->
+    freeze(Parent).
+
+freeze(#parent{child = Child} = Parent) ->
     case quorate_handover:freeze([Child], quorate_deadline:in(?SUSPEND_MS)) of
         {ok, Freeze} -> Parent#parent{freeze = Freeze};
         {error, _} -> Parent
     end.
 
+withdraw(#parent{asked = Asked} = Parent) ->
+    ok = quorate_freeze:thaw(Asked),
+    Parent#parent{asked = quorate_freeze:new()}.
+
 resume(#parent{freeze = none} = Parent) ->
-    Parent;
+    withdraw(Parent);
 resume(#parent{freeze = Freeze} = Parent) ->
     ok = quorate_freeze:thaw(Freeze),
     Parent#parent{freeze = none}.

@@ -603,7 +603,8 @@ end_task(Pid, #proxy{tasks = Tasks} = Proxy) -> Proxy#proxy{tasks = maps:remove(
 suspend(From, #proxy{mode = Mode, suspenders = Suspenders} = Before) ->
     Proxy = Before#proxy{suspenders = [From | Suspenders]},
     case Mode of
-        running -> drain(Proxy#proxy{mode = {draining, quorate_deadline:in(?DRAIN_MS)}});
+        running ->
+            drain(tell_tree(cut, Proxy#proxy{mode = {draining, quorate_deadline:in(?DRAIN_MS)}}));
         suspended -> acknowledge(Proxy);
         _ -> Proxy
     end.
@@ -625,7 +626,13 @@ acknowledge(#proxy{suspenders = Suspenders} = Proxy) ->
     Proxy#proxy{suspenders = []}.
 
 resume(#proxy{mode = running} = Proxy) -> Proxy;
-resume(Proxy) -> send(resume, acknowledge(Proxy#proxy{mode = running})).
+resume(Proxy) -> send(resume, tell_tree(restore, acknowledge(Proxy#proxy{mode = running}))).
+
+%% Inside, a suspension waits for a checkpoint, which may wait for the slow call that is to end.
+tell_tree(Grace, #proxy{start = {quorate_tree, _, _}} = Proxy) ->
+    pass({'$quorate_tree', {grace, Grace}}, Proxy);
+tell_tree(_, Proxy) ->
+    Proxy.
 
 %% Internals: violations and the end
 

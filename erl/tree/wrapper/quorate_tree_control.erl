@@ -33,6 +33,7 @@
       | {job, outcome() | {saved, Problems :: list(), Checkpoint :: term()} | roll_back
               | {new_code, module()}}
       | {suspend, gen_server:from()} | resume | deadline | {deferred, reference()}
+      | {grace, cut | restore} % a handover begins, or is given up
       | {abandoned, quorate_tree_relay_protocol:mail_id()} % its caller has stopped waiting
         %% The tree is about to be killed, or the wrapper to exit. Any write has ended.
       | {ending | leaving, Reason :: term(), written() | none}
@@ -163,13 +164,16 @@ event({written, Outcome}, _, State) ->
     written(Outcome, State);
 event({suspend, From}, Now, #control{mode = Mode} = State) ->
     case Mode of
-        running -> change_calls(fun(Call) -> quorate_tree_request:cut_grace(Call, Now) end, Now,
-                                State#control{mode = {draining, [From]}});
+        running -> event({grace, cut}, Now, State#control{mode = {draining, [From]}});
         {draining, Others} -> State#control{mode = {draining, [From | Others]}};
         {suspended, _} -> emit({acknowledge, From}, State)
     end;
 event(resume, Now, State) ->
-    change_calls(fun quorate_tree_request:restore_grace/1, Now, resume(State));
+    event({grace, restore}, Now, resume(State));
+event({grace, cut}, Now, State) ->
+    change_calls(fun(Call) -> quorate_tree_request:cut_grace(Call, Now) end, Now, State);
+event({grace, restore}, Now, State) ->
+    change_calls(fun quorate_tree_request:restore_grace/1, Now, State);
 event({abandoned, Id}, Now, State) ->
     change_calls(fun(Call) -> quorate_tree_request:abandon(Id, Now, Call) end, Now, State);
 event(deadline, _, State) ->

@@ -83,6 +83,8 @@ abandon(_, _, Call) ->
 
 %% @doc A handover doesn't wait for the longer grace, as a supervisor doesn't wait for a busy child.
 -spec cut_grace(#call{}, Now :: time()) -> #call{}.
+cut_grace(#call{uncut = {_, _}} = Call, _) ->
+    Call;
 cut_grace(#call{process = undefined, grace = Grace} = Call, _) ->
     Call#call{grace = quorate_tree_config:default_call_grace(), uncut = {Grace, never}};
 cut_grace(#call{until = Until, grace = Grace} = Call, Now) ->

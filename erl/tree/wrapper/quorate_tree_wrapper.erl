@@ -290,6 +290,8 @@ notice({options, Options}, #wrapper{tree = Tree, host = Host} = Wrapper) ->
     quorate_tree_changes:note(Wrapper#wrapper{options = Changed, versions = Versions});
 notice({is_going_to_sleep, Sleeps}, #wrapper{options = Options} = Wrapper) ->
     Wrapper#wrapper{options = Options#{is_going_to_sleep => Sleeps}};
+notice({grace, _} = Event, Wrapper) ->
+    step(Event, Wrapper);
 notice({restart, Restart}, Wrapper) ->
     Wrapper#wrapper{ending = Restart};
 notice(code_loaded, #wrapper{versions = Versions} = Wrapper) ->

@@ -70,7 +70,8 @@ an_isolated_tree(Config) -> ct_trees:on_node(Config, fun() ->
     end,
     ?assertEqual(#{}, Hints([{timer, 3600000, ring}])),
     _ = Hints([{apply, file, write_file, ["opened", "now"]}]),
-    ?awaitMatch(#{tree_hints := {1, [{_, <<"ct_waiter repeats an effect", _/binary>>}]}},
+    ?awaitMatch(#{tree_hints := {2, [{_, <<"ct_waiter writes files", _/binary>>},
+                                     {_, <<"ct_waiter repeats an effect", _/binary>>}]}},
                 quorate_tree_hint_table:summary())
 end).
 
