@@ -23,7 +23,9 @@
                     {<<"Process.alive?">>, <<"is_process_alive/1">>},
                     {<<"a GenServer or an Agent">>, <<"a gen_server">>}]).
 
--spec info(#tree{}, non_neg_integer(), quorate_tree_host:host()) -> quorate_tree:info().
+%% @doc Returns a {@link quorate_tree:info()}, with one more key for the dashboard.
+-spec info(#tree{}, non_neg_integer(), quorate_tree_host:host()) ->
+          #{more_advice := [map()], atom() => term()}.
 info(Tree, Rollbacks, Host) ->
     Procs = lists:keysort(1, quorate_tree_walk:list(Tree)),
     Hinted = [Module || quorate_tree_spec:is_durable(Tree#tree.options), Module <- modules(Procs)],
