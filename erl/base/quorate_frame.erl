@@ -168,7 +168,7 @@ is_message({tree, {hint, Name, Reason, Code, Short, Message, IsNew}}, Tail) ->
         andalso is_boolean(IsNew)
         andalso ?IS_NAME(Short) andalso is_binary(Message) andalso byte_size(Message) =< 4096;
 is_message({tree, {hint_cleared, Name, Reason}}, _) ->
-    ?IS_NAME(Name) andalso lists:member(Reason, quorate_tree_config:hints());
+    ?IS_NAME(Name) andalso lists:member(Reason, quorate_tree_config:all_hints());
 is_message({tree, {has_work, HasWork}}, _) -> is_boolean(HasWork);
 is_message({tree, {cannot_save, IsFailing}}, _) -> is_boolean(IsFailing);
 is_message({tree, {starts_slowly, IsSlow}}, _) -> is_boolean(IsSlow);

@@ -6,7 +6,7 @@
 -module(quorate_tree_config).
 
 -export([check/1, is_valid/0, rules/0]).
--export([hints/0, new_hints/0, check_accepts/1, accepts/2]).
+-export([all_hints/0, hints/0, new_hints/0, check_accepts/1, accepts/2]).
 -export([default_call_grace/0]).
 
 -export_type([rules/0, field/0, hint/0, accepted/0]).
@@ -48,11 +48,14 @@ rules() -> quorate_setting_values:current(tree_rules).
 -spec default_call_grace() -> pos_integer().
 default_call_grace() -> map_get(implied, quorate_setting_table:row(tree_call_grace)).
 
+-spec all_hints() -> [hint(), ...].
+all_hints() -> hints() ++ new_hints().
+
+%% @doc These count in tests whatever the settings are.
 -spec hints() -> [hint(), ...].
 hints() ->
     [start_effect, founder, pid_handed_out, monotonic_time, outside_table, local_registry,
-     ignored_down, state_from_database, terminate_effect, pg_monitor, anonymous_function
-     | new_hints()].
+     ignored_down, state_from_database, terminate_effect, pg_monitor, anonymous_function].
 
 %% @doc These reach `advice' and `strict_trees' only with the setting `defaults'.
 -spec new_hints() -> [hint(), ...].
@@ -62,7 +65,7 @@ new_hints() ->
 
 %% @doc Checks the setting `tree_accepts'.
 -spec check_accepts(term()) -> {ok, accepted()} | {error, string()}.
-check_accepts(Given) -> quorate_accepted:check(tree_accepts, {"hint", hints()}, Given).
+check_accepts(Given) -> quorate_accepted:check(tree_accepts, {"hint", all_hints()}, Given).
 
 -spec accepts(module(), hint()) -> boolean().
 accepts(Module, Hint) ->

@@ -176,7 +176,7 @@ not_carried(#{path := Path, module := Module, reason := Reason, field := Field} 
 
 %% Likewise, only a message that this node has worded is shown.
 advice(#{module := Module, reason := Reason}) ->
-    true = lists:member(Reason, quorate_tree_config:hints()),
+    true = lists:member(Reason, quorate_tree_config:all_hints()),
     Own = [Message || #{reason := Same, message := Message}
                           <- quorate_tree_hint_table:of_modules([Module]), Same =:= Reason],
     #{module => label(Module, atoms), reason => Reason,

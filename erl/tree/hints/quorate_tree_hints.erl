@@ -135,7 +135,11 @@ with_place(Module, Reason, Evidence) ->
     In = case Callback of #{module := Sibling} -> Sibling; _ -> Module end,
     case quorate_tree_hint_source:place(In, Callback, action(Reason, Evidence)) of
         none -> Evidence;
-        Place -> with_place(Module, Reason, Evidence#{place => Place})
+        {File, Lines} ->
+            case filename:basename(File) of
+                "nofile" -> Evidence; % evaluated Elixir code
+                _ -> with_place(Module, Reason, Evidence#{place => {File, Lines}})
+            end
     end.
 
 %% The folders of whoever has compiled it are of no use.

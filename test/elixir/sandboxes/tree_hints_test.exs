@@ -142,7 +142,7 @@ defmodule Quorate.TreeHintsTest do
     on_exit(fn -> File.rm_rf!(dir) end)
 
     cures =
-      for hint <- :quorate_tree_config.hints(), @page =~ "example: #{hint} ", into: "" do
+      for hint <- :quorate_tree_config.all_hints(), @page =~ "example: #{hint} ", into: "" do
         "defmodule Module.concat(Cure, :#{hint}) do\nuse GenServer\n#{example(hint)}end\n"
       end
 

@@ -137,7 +137,7 @@ each_cure_holds_and_causes_no_hint(Given) ->
     Dir = ?config(priv_dir, Config),
     Pairs = [{Reason, compile(N, written, Server, Dir), compile(N, advised, Server, Dir)}
              || {N, {Reason, _, _} = Server} <- lists:enumerate(servers())],
-    ?assertEqual([], quorate_tree_config:hints() -- [Reason || {Reason, _, _} <- Pairs]),
+    ?assertEqual([], quorate_tree_config:all_hints() -- [Reason || {Reason, _, _} <- Pairs]),
     Modules = lists:append([[Written, Advised] || {_, Written, Advised} <- Pairs]),
     try
         Members = ct_crowd:members(["q1"], [], Config),
@@ -149,11 +149,10 @@ each_cure_holds_and_causes_no_hint(Given) ->
                     end),
         Before = on(First, fun hints/0),
         on(Caller, fun() -> move_to(B, Modules) end),
+        Missing = [{Written, Reason} || {Reason, Written, _} <- Pairs] -- Before,
+        ?assertMatch([{_, duplicate_child}], Missing),
+        ?awaitMatch([], Missing -- on(Second, fun hints/0)), % it follows the restore
         After = on(Second, fun hints/0),
-        ?assertEqual([], [Pair || {Reason, Written, _} = Pair <- Pairs,
-                                  not lists:member({Written, Reason}, Before)]
-                         -- [Pair || {duplicate_child, Written, _} = Pair <- Pairs,
-                                     lists:member({Written, duplicate_child}, After)]),
         on(Caller, fun() -> use(3, Modules) end),
         quorate_ct:kill_node(?config(context, Config), Second),
         on(Caller, fun() ->
@@ -185,7 +184,7 @@ worker(Name, Members, Config) ->
         true = code:add_patha(?config(priv_dir, Config)),
         ok = application:set_env(quorate, defaults, "0.13"),
         Create = fun() -> ets:new(scores, [named_table, public]) end,
-         {ok, _} = gen_server:start(ct_plant, Create, [])
+        {ok, _} = gen_server:start(ct_plant, Create, [])
     end),
     Worker.
 

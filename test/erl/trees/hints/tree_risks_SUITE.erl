@@ -261,7 +261,7 @@ each_exception_has_a_hint(_) ->
     Lines = string:split(hd(string:split(Trees, "\n## ")), "\n", all),
     [_Head, _Rule | Rows] = [Line || <<"|", _/binary>> = Line <- Lines],
     Checks = Read("reference/health-checks.md"),
-    Hints = lists:map(fun atom_to_binary/1, quorate_tree_config:hints()),
+    Hints = lists:map(fun atom_to_binary/1, quorate_tree_config:all_hints()),
     IsReported = fun(Name) ->
         lists:member(Name, Hints) orelse string:find(Checks, ["\n| `", Name, "` |"]) =/= nomatch
     end,

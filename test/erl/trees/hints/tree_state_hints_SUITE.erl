@@ -305,7 +305,7 @@ each_message_is_complete(Config) -> fresh(Config, fun() ->
                                               ["(", atom_to_list(Reason), ")"]))
      end || {Module, Name, Accept} <- [{room, "room ", "{tree_accepts, #{room => ["},
                                        {'Elixir.Room', "Room ", "tree_accepts: %{Room => [:"}],
-            Reason <- quorate_tree_config:hints()]
+            Reason <- quorate_tree_config:all_hints()]
 end).
 
 %% The servers
