@@ -41,7 +41,8 @@ kinds({decide, _, _, Decision}) -> [Decision];
 kinds(_) -> [].
 
 record(Seed) ->
-    Program = filename:join([quorate_ct:top(), os:getenv("BUILD", "_build/c"), "plain/sim/cluster"]),
+    Build = filename:join(quorate_ct:top(), os:getenv("BUILD", "_build/c")),
+    Program = filename:join(Build, "plain/sim/cluster"),
     Port = open_port({spawn_executable, Program},
                      [{args, ["--seed", integer_to_list(Seed), "--record", "workers=3",
                               "mishaps=10", "duration_ms=30000"]},
