@@ -114,10 +114,10 @@ static void answered(struct user *user)
 
 static void send_any(struct user *user, const struct order *requests)
 {
-    char text[TEXT_SIZE];
+    struct buf text;
     uint32_t choice = 0;
-    size_t size = 0;
 
+    buf_init(&text, TEXT_SIZE);
     for (size_t i = 0; requests[i].weight > 0; i++) {
         choice += requests[i].weight;
     }
@@ -128,13 +128,18 @@ static void send_any(struct user *user, const struct order *requests)
         const char *worker =
             world.hosts[FIRST_WORKER + draw(world.shape.workers)].name;
 
-        size += (size_t)(*at == '$'
-                             ? sprintf(text + size, "\"%s\"", id_name(user->id))
-                         : *at == '&' ? sprintf(text + size, "%s", worker)
-                                      : sprintf(text + size, "%c", *at));
+        if (*at == '$') {
+            buf_printf(&text, "\"%s\"", id_name(user->id));
+        } else if (*at == '&') {
+            buf_printf(&text, "%s", worker);
+        } else {
+            buf_put_u8(&text, (uint8_t)*at);
+        }
     }
     caller_ask(call(user, answered), caller_patience(), requests->function,
-               "%s", text);
+               "%.*s", (int)text.size, text.data);
+    ensure(buf_error(&text) == 0);
+    buf_close(&text);
 }
 
 /* Demands on workers never rule out the last one. */
