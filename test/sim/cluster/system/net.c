@@ -494,9 +494,12 @@ size_t peers_link_count(const struct peers *peers)
  * snapshot and before it exits, and a member whose files have gone back. */
 void peer_cut(struct peer *peer, const char *reason)
 {
+    const bool has_gone_back = world.outcome->tallies[TALLY_OF_OLD_COPIES] > 0;
+
     if (strstr(reason, host_is_worker(peer->host) ? "this member"
-                       : world.is_fragile         ? "its log is older"
-                                                  : "(none)") == NULL) {
+                       : has_gone_back || world.is_fragile
+                           ? "its log is older"
+                           : "(none)") == NULL) {
         world_fail("needless cut", "%s cuts its link to %s: %s",
                    world.current->name, peer->host->name, reason);
     }
