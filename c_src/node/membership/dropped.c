@@ -20,7 +20,12 @@
 
 #include <string.h>
 
-enum { AGAIN_MS = 1000, THERE_MS = 5000, MAKE_ROOM_MS = 60000 };
+enum {
+    AGAIN_MS = 1000,
+    THERE_MS = 5000,
+    OUTDATED_AGAIN_MS = 15000,
+    MAKE_ROOM_MS = 60000
+};
 
 /* --- The cluster's side --------------------------------------------------- */
 
@@ -161,6 +166,11 @@ void dropped_tick(struct node *node)
 {
     struct dropped *dropped = &node->membership->dropped;
 
+    /* It may be dropped before the leader invites it, and nobody would say. */
+    if (node->membership->is_outdated && dropped->again_ms == 0 &&
+        !dropped->is_expelled && voters_admit_this_member(node)) {
+        dropped->again_ms = node->now_ms + OUTDATED_AGAIN_MS;
+    }
     if (dropped->again_ms != 0 && node->now_ms >= dropped->again_ms) {
         dropped->again_ms = 0;
         hello_all(node);

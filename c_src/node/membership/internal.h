@@ -408,8 +408,6 @@ int progress_receive(struct node *node, struct link *link, struct bytes content,
 
 void outdated_turn(struct node *node);
 void outdated_tick(struct node *node);
-/* Asks the member to rejoin, if it is outdated and no state needs it. */
-void outdated_invite(struct node *node, const struct directory_entry *entry);
 /* Excludes another member permanently. */
 void outdated_shut_out(struct node *node, struct member *member);
 /* Takes the leader's invitation to join as a new member. */

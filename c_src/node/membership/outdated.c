@@ -106,15 +106,13 @@ int outdated_receive(struct node *node, struct link *link, struct bytes content,
     return 0;
 }
 
-void outdated_invite(struct node *node, const struct directory_entry *entry)
+static void invite(struct node *node, const struct directory_entry *entry)
 {
     struct link *link = links_find(node, bytes_of_string(entry->name));
     uint8_t instance[8];
 
-    if (members_is_void(entry->instance) && link != NULL &&
-        link->member == NULL && link->version.known >= COMMAND_VERSION_6 &&
-        node->machine.version >= COMMAND_VERSION_6 &&
-        replicas_count_needing(node, entry->id) == 0) {
+    if (link != NULL && link->member == NULL &&
+        link->version.known >= COMMAND_VERSION_6) {
         big_endian_put(instance, entry->instance, 8);
         links_send_binary(node, link, "rejoin", bytes_of(instance, 8));
     }
@@ -125,13 +123,17 @@ void outdated_tick(struct node *node)
     const struct directory *committed = &node->machine.directory;
 
     if (node->now_ms < node->membership->invite_ms ||
+        node->machine.version < COMMAND_VERSION_6 ||
         !consensus_is_leader(node) || !consensus_is_caught_up(node) ||
         !consensus_has_quorum(node)) {
         return;
     }
     node->membership->invite_ms = node->now_ms + INVITE_MS;
     for (uint32_t i = 0; i < committed->count; i++) {
-        outdated_invite(node, &committed->entries[i]);
+        if (members_is_void(committed->entries[i].instance) &&
+            replicas_count_needing(node, committed->entries[i].id) == 0) {
+            invite(node, &committed->entries[i]);
+        }
     }
 }
 

@@ -393,9 +393,6 @@ static void carry_out(struct node *node, const struct voter_plan *plan)
         links_send_member(node, member->id, "make_room", bytes_of(NULL, 0));
     }
     if (plan->type == VOTER_PLAN_DROP || plan->type == VOTER_PLAN_MAKE_ROOM) {
-        /* An outdated member sends no more hellos, so it would never learn that
-         * it was dropped. */
-        outdated_invite(node, &entry);
         member_change_learner(node, &entry, true);
     } else {
         member_change_voters(node, &entry, &plan->target);
