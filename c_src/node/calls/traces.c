@@ -354,6 +354,11 @@ void traces_finish(struct node *node, struct request *request)
                         .duration_us = elapsed_us(node, trace),
                         .sandbox = request->api.id};
 
+    /* A waiter that gets `locked` has neither failed, nor was it slow. */
+    if (request_is_long_poll(request) && span.error.size == 0 &&
+        !trace->parent.is_sampled) {
+        return;
+    }
     if (!trace_id_is_set(trace->parent.trace) &&
         (!is_problem(node, &span) || !give_ids(node, request))) {
         return;

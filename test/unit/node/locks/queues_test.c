@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Calls of acquire_lock with `wait`, at the leader and at other members. */
+#include "node/spans/spans.h"
 #include "unit/node/locks/three.h"
 
 #define WAIT "#{wait => 60000, ttl => 60000}"
@@ -90,6 +91,21 @@ static void a_wait_that_runs_out_has_no_effect(void **state)
     assert_int_equal(t.leader->machine.applied_index, index);
     three_release(&t, "x", epoch);
     assert_int_equal(t.leader->machine.registry.locks.count, 0);
+}
+
+/* A standby does this all day. The wait is longer than `trace_slow_ms`. */
+static void a_wait_that_runs_out_is_not_slow(void **state)
+{
+    const struct three t = three_start(*state);
+    const struct span_ring *problems = spans_ring(t.leader, SPANS_PROBLEMS);
+    uint64_t end;
+
+    (void)hold(&t);
+    end = problems->end;
+    assert_has(ask(t.f, t.callers[1], "quorum_manager", "acquire_lock",
+                   "[\"x\", #{wait => 1100}]"),
+               "{error,{locked,");
+    assert_int_equal(problems->end, end);
 }
 
 static void waiters_that_are_gone_leave_the_queue(void **state)
@@ -211,6 +227,7 @@ int main(void)
         TEST(waiters_get_the_lock_in_order),
         TEST(a_call_without_wait_does_not_overtake),
         TEST(a_wait_that_runs_out_has_no_effect),
+        TEST(a_wait_that_runs_out_is_not_slow),
         TEST(waiters_that_are_gone_leave_the_queue),
         TEST(a_new_leader_takes_over_the_waiters),
         TEST(an_old_waiter_gets_its_turn),
