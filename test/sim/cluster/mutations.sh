@@ -172,8 +172,8 @@ pins='evicts=1 fill_disks=10'
 try entries_keep_failing health store/state/entry_db.c \
     'clock_now_ms() - db->trouble_ms >= TROUBLE_MS' false
 pins='old_files=10 is_automatic=1 replace_after_ms=2000'
-try outdated_member_is_left_out 'stuck operator' node/membership/voters.c \
-    'outdated_invite(node, &entry);' ''
+try outdated_member_is_left_out 'stuck operator' node/membership/dropped.c \
+    'node->membership->is_outdated &&' 'false &&'
 pins='heals_majority=1'
 try refused_seal_waits 'no progress' state/table.c 'operation->refused != 0 &&' 'false &&'
 

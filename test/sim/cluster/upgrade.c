@@ -33,9 +33,10 @@ uint32_t upgrade_expected_version(void)
     return COMMAND_VERSION_MAX - is_upgrading();
 }
 
+/* recovery.md: the survivor's log may lack later changes, such as the hold. */
 void upgrade_check_version(const struct node *node)
 {
-    if (is_upgrading() && stage == HELD &&
+    if (is_upgrading() && stage == HELD && !world.is_recovered &&
         node->machine.version == COMMAND_VERSION_MAX) {
         world_fail("hold ignored", "the version rises although it is held");
     }
