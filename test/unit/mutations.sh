@@ -221,5 +221,19 @@ try merge_seals_the_holders_epoch c_src/node/merging/export.c 's/sandbox->epoch 
 try first_attempt_outlives_its_term c_src/node/calls/routes.c \
     's/request->forward_term == consensus_term(node)/true/' \
     node/calls/requests_test a_forwarded_call_of_an_earlier_term_has_no_effect
+try applied_term_is_cut_off c_src/raft/raft.c 's/return index >= log_base/return index > log_base/' \
+    node/consensus/snapshot_test a_leader_goes_on_without_its_last_entry
+try stranger_is_not_heard c_src/node/membership/hello.c \
+    '/only a stranger/,/^    }/s/membership_learn(node, descriptor);//' \
+    node/membership/hello_test a_stranger_with_a_newer_directory_becomes_known
+try refused_write_is_remembered c_src/store/state/state_recent.c 's/item->is_refused/false/' \
+    store/state/state_recent_test a_refused_write_leaves_no_version
+try refused_seal_waits c_src/state/table.c 's/operation->refused != 0 &&/false \&\&/' \
+    state/coordinator_failure_test a_refused_seal_does_not_wait_for_a_lost_replica
+try mark_of_zeros_is_damage c_src/store/wal/wal_mark.c 's/size <= MARK_SIZE &&/size == 0 \&\&/' \
+    store/wal/wal_mark_test a_first_mark_of_zeros_is_written_again
+try restore_counts_new_copies c_src/command/command_backups.c \
+    's/count_imported_copies(apply) ==/(count_imported_copies(apply), registry->copy_count) ==/' \
+    command/command_backups_test a_new_copy_does_not_block_the_restore
 
 conclude

@@ -165,7 +165,6 @@ pins='power_cut=30'
 try torn_journal_counts_as_damage 'refused start' store/state/state_wal.c \
     '!state_log_end_covers(journal->in_table,' 'true || !state_log_end_covers(journal->in_table,'
 pins='fail_writes=10 fill_disks=10'
-try refused_write_seems_stored "$unhealed|gate" store/state/state_recent.c 'item->is_refused' false
 try refused_write_is_not_repaired "$unhealed|gate" node/states/repair/catch_up.c \
     '    watch_refusals(node);' ''
 pins='evicts=1 fill_disks=10'
@@ -174,8 +173,6 @@ try entries_keep_failing health store/state/entry_db.c \
 pins='old_files=10 is_automatic=1 replace_after_ms=2000'
 try outdated_member_is_left_out 'stuck operator' node/membership/dropped.c \
     'node->membership->is_outdated &&' 'false &&'
-pins='heals_majority=1'
-try refused_seal_waits 'no progress' state/table.c 'operation->refused != 0 &&' 'false &&'
 
 pins='recover=1 is_automatic=1 voters=3 members=5'
 try standby_deletes_its_old_files 'old files deleted' node/states/set_aside.c \
