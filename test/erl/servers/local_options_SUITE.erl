@@ -7,8 +7,7 @@
 -compile([export_all, nowarn_export_all]).
 
 %% Local mode refuses these options, or their calls, whatever the value.
--define(NOT_LOCAL, [isolation, address, await_starts, how, unfinished_starts, timers_held, ttl,
-                    holder]).
+-define(NOT_LOCAL, [isolation, address, await_starts, how, unfinished_starts, timers_held]).
 %% The library takes these out before either mode sees them.
 -define(OF_LIBRARY, [node, tree]).
 
@@ -58,6 +57,10 @@ table() ->
      {get, [in_memory], []},
      {write, [seq], around(1 bsl 63 - 1)},
      {revert, [hold_timers], []},
+     {lock, [ttl], around(999) ++ around(60000)},
+     {lock, [holder], []},
+     {lock, [wait], around(3600000)},
+     {lock, [ephemeral], []},
      {token, [required], around(1024)}]
         ++ [{change, [placement, Key], Labels} || Key <- [required, forbidden, preferred]]
         ++ [{change, [placement, Key], [binary:copy(<<"a">>, Size) || Size <- around(255)]}
@@ -131,4 +134,5 @@ request(list) -> {quorate, sandboxes, []};
 request(get) -> {quorate, sandbox, [there]};
 request(write) -> {state_replicator, replicate_state, [missing, 1, state]};
 request(revert) -> {state_replicator, revert_state, [missing, {1, 1}]};
+request(lock) -> {quorum_manager, acquire_lock, [there]};
 request(token) -> {quorum_manager, token, []}.
