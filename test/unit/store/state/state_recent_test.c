@@ -3,17 +3,24 @@
  * are answered while the disk is busy, and miss nothing. */
 #include "unit/store/state/state_db_fixture.h"
 
+#include <errno.h>
+#include <stdatomic.h>
 #include <sys/syscall.h>
 
 enum { HELD_BACK = 3, MANY = 40000 };
 
 static pthread_mutex_t disk = PTHREAD_MUTEX_INITIALIZER;
+static atomic_bool is_failing;
 
-/* Takes the place of the C library's: a disk that takes its time. */
+/* Takes the place of the C library's: a disk that takes its time, or fails. */
 int fdatasync(int fd)
 {
     (void)pthread_mutex_lock(&disk);
     (void)pthread_mutex_unlock(&disk);
+    if (is_failing) {
+        errno = EIO;
+        return -1;
+    }
     return (int)syscall(SYS_fdatasync, fd);
 }
 
@@ -99,11 +106,16 @@ static void a_refused_write_leaves_no_version(void **state)
 {
     struct fixture *fixture = *state;
     struct bytes value = bytes_of_string("value");
+    enum state_status status;
 
     assert_int_equal(write_value(fixture, "a", 5, 1, value), STATE_STATUS_OK);
-    assert_int_equal(promise(fixture, "a", 8), STATE_STATUS_OK);
-    assert_int_equal(write_value(fixture, "a", 5, 2, value),
-                     STATE_STATUS_STALE_EPOCH);
+    is_failing = true;
+    status = write_value(fixture, "a", 5, 2, value);
+    is_failing = false;
+    assert_int_equal(status, STATE_STATUS_IO);
+    assert_int_equal(state_db_figures(fixture->db)->refused, 1);
+    /* A repetition of the first write brings the record back into memory. */
+    assert_int_equal(write_value(fixture, "a", 5, 1, value), STATE_STATUS_OK);
     assert_version(fixture, "a", 5, 1);
 }
 
