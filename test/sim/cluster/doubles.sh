@@ -39,7 +39,8 @@ fi
 # Any other function with a name of the product would replace it by accident.
 defined() { nm --defined-only -g "$@" | awk 'NF == 3 { print $3 }' | sort -u; }
 mapfile -t others < <(find "$1/test/sim/cluster" -name '*.o' ! -path '*/system/*' ! -name main.o)
-taken=$(comm -12 <(defined "${others[@]}") <(defined "$1"/libquorate_{shell,core}.a))
+own() { { defined "${others[@]}" && grep -h -o '[a-z_]*(' "$here"/system/*.h | tr -d '('; } | sort -u; }
+taken=$(comm -12 <(own) <(defined "$1"/libquorate_{shell,core}.a))
 if [ -n "$taken" ]; then
     echo "these functions of test/sim/cluster have names of the product: ${taken//$'\n'/ }" >&2
     exit 1

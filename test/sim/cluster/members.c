@@ -254,7 +254,7 @@ void members_end(void)
         if (host->node != NULL) {
             close_member(host);
         }
-        disk_close(host->disk);
+        disk_close_files(host->disk);
     }
 }
 

@@ -17,9 +17,14 @@ static bool is_upgrading(void)
     return world.shape.upgrades && stage != RELEASED;
 }
 
+/* The oracle calls the product too, as a host without a disk. */
 uint32_t upgrade_known_version(void)
 {
-    return COMMAND_VERSION_MAX - !is_new[host_index(world.current)];
+    const struct host *host = world.current;
+
+    return host->disk == NULL || is_new[host_index(host)]
+               ? COMMAND_VERSION_MAX
+               : COMMAND_VERSION_MAX - 1;
 }
 
 void upgrade_start_member(const struct host *host)

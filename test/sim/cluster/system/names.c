@@ -71,7 +71,7 @@ void disk_flush_names(struct disk *disk, ino_t dir)
     }
 }
 
-void disk_close(struct disk *disk)
+void disk_close_files(struct disk *disk)
 {
     names_renew(disk, false);
 }

@@ -136,8 +136,10 @@ size_t process_descriptor_count(void)
     type __wrap_##name(__VA_ARGS__); \
     type __wrap_##name(__VA_ARGS__)
 
-/* Answers contain it, and a seed must not depend on the length of that text. */
+/* Answers contain them, and a seed must not depend on the build. */
+const char version_release[] = "0.13.0";
 const char version_commit[] = "simulated";
+const char version_ei[] = "simulated";
 
 /* --- Limits that have no setting ------------------------------------------ */
 

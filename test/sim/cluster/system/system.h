@@ -97,7 +97,7 @@ void disk_copy_flushed(struct disk *disk, const char *name, const char *to_dir);
 void disk_copy_all(struct disk *disk, const char *to_dir);
 /* Follows a change of the files while no member runs on them. */
 void disk_take_as_flushed(struct disk *disk);
-void disk_close(struct disk *disk);
+void disk_close_files(struct disk *disk);
 void disk_remove_tree(const char *path);
 
 /* For calls.c. A write returns a number that a later flush can cover. */
