@@ -221,8 +221,8 @@ not_cured(_) -> [].
 
 change(unsaved_cast, _) ->
     "Use a call, whose reply waits for the save. But two trees that call each other wait until a "
-    "timeout. So keep the cast if this server calls its sender, and also if it can get the change "
-    "again from a database after each start.";
+    "timeout. So a cast is right if this server calls its sender, or if it reloads the change "
+    "from a database after each start.";
 change(missed_broadcast, _) ->
     ["If it needs each message, have the sender address it by its name instead, since such a "
      "message waits for it. Or call ", after_start, " in init, and read the current value in ",
