@@ -8,7 +8,8 @@
 %% '''
 %%
 %% Every node may have that child in its supervision tree. It runs on one of them. On the
-%% others, and without a majority, a process waits until the child can get the name.
+%% others, and without a majority, a process waits until the child can get the name. The
+%% command `quorate names' shows where it runs, as does `node(quorate:whereis_name(Name))'.
 %%
 %% A process with a name is killed when its node loses its lease, because another node may
 %% get the name then. A supervisor would count that as a failure, reach its restart limit and

@@ -60,6 +60,9 @@
     ASK(LOCKS, "locks", listing_run, locks_question, NULL, 0,                  \
         ASKS TAKES(PREFIX), "list the locks and their holders",                \
         "quorate locks     -t q1@10.0.0.1")                                    \
+    ASK(NAMES, "names", listing_run, names_question, NULL, 0, ASKS,            \
+        "show where singletons and named processes run",                       \
+        "quorate names     -t q1@10.0.0.1")                                    \
     ASK(REPLICAS, "replicas", client_run, replicas_question, NULL, 0, ASKS,    \
         "show how many states are fully replicated",                           \
         "quorate replicas  -t q1@10.0.0.1")                                    \

@@ -12,7 +12,8 @@ enum {
 
 void pages_init(struct pages *pages)
 {
-    *pages = (struct pages){.module = "quorate", .function = "sandboxes"};
+    *pages = (struct pages){
+        .module = "quorate", .function = "sandboxes", .key = "id"};
     buf_init(&pages->last, ID_SIZE_MAX);
 }
 
@@ -41,7 +42,7 @@ int pages_take(struct pages *pages, struct bytes answer, bool *ret_has_more)
     uint32_t taken = 0;
 
     for (; term_next(&rows); taken++) {
-        id = term_get(rows.value, "id");
+        id = term_get(rows.value, pages->key);
         rows.error = id.size > 0 ? 0 : ERR_MALFORMED;
     }
     if (rows.error != 0) {

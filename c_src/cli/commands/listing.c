@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0
- * `quorate sandboxes` and `quorate locks`, which print each page as it arrives.
- */
+ * `quorate sandboxes`, `quorate locks` and `quorate names`, which print each
+ * page as it arrives. */
 #include "base/numbers.h"
 #include "cli/client/client.h"
 #include "cli/client/pages.h"
 #include "cli/commands.h"
+#include "cli/output/cells.h"
 #include "cli/tables.h"
 #include "store/clock.h"
 
@@ -48,6 +49,7 @@ static enum cli_exit print_page(struct client *client, struct pages *pages,
         client->options, rv != 0 ? rv : print_rows(list, rows, !*ret_has_more));
 }
 
+/* The first column is the key by which a member sorts the rows. */
 int listing_run(const struct options *options)
 {
     const struct question *question = cli_command(options->command)->question;
@@ -61,6 +63,7 @@ int listing_run(const struct options *options)
     pages_init(&pages);
     pages.module = question->module;
     pages.function = question->function;
+    pages.key = question->columns[0].path;
     pages.prefix = options->local.prefix;
     while (code == CLI_EXIT_OK && has_more) {
         code = print_page(&client, &pages, &list, &has_more);

@@ -3,6 +3,7 @@
 -module(names_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
+-include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
 
 -define(MANY, 100000).
@@ -12,7 +13,8 @@ suite() ->
 
 all() ->
     [names_of_any_form, names_of_any_bytes_but_not_more, what_was_given_with_a_name_is_told,
-     names_are_listed_a_page_at_a_time, the_name_of_a_run_before_is_taken_over,
+     names_are_listed_a_page_at_a_time, the_command_line_shows_where_a_name_runs,
+     the_command_line_lists_more_than_a_page, the_name_of_a_run_before_is_taken_over,
      a_process_that_has_ended_has_no_name, a_node_that_has_stopped_has_no_names,
      raced_from_two_nodes, freed_by_an_attempt_that_was_lost,
      a_name_is_for_an_own_process, an_agent_that_ends_takes_them_along, a_new_run_has_none,
@@ -135,6 +137,39 @@ names_are_listed_a_page_at_a_time(Config) ->
                            {worker, #{worker => 1}}, {{unknown_option, x}, #{x => 1}}]],
     [true = quorate_ct:call(W, erlang, exit, [P, kill]) || {W, P} <- [{W1, First}, {W2, Second}]],
     true = free(W2, lists:last(There)).
+
+the_command_line_shows_where_a_name_runs(Config) ->
+    [W1, W2] = ?config(workers, Config),
+    Owners = [{W1, clock, idle(W1)}, {W2, {room, <<"a\nb">>}, idle(W2)}],
+    [{ok, _} = quorate_ct:call(W, quorate, register, [Name, Pid, #{}]) || {W, Name, Pid} <- Owners],
+    _ = [?awaitMatch({match, _}, re:run(names_command(Config, []), Row, [multiline]))
+         || Row <- ["^NAME +NODE +EPOCH$", "^clock +w1@127.0.0.1 +\\d+$",
+                    "^\\Q[\"room\",\"a\\u000ab\"]\\E +w2@127.0.0.1 +\\d+$"]],
+    #{<<"schema">> := <<"quorate.names/1">>, <<"names">> := Rows} =
+        ct_json:decode(names_command(Config, ["-o", "json"])),
+    ?assertMatch([#{<<"pid">> := <<"<w1@127.0.0.1.", _/binary>>}],
+                 [Row || #{<<"name">> := <<"clock">>} = Row <- Rows]),
+    [true = quorate_ct:call(W, erlang, exit, [Pid, kill]) || {W, _, Pid} <- Owners],
+    [true = free(W1, Name) || {_, Name, _} <- Owners].
+
+the_command_line_lists_more_than_a_page(Config) ->
+    [W1, _] = ?config(workers, Config),
+    Count = 10100,
+    {Pids, []} = quorate_ct:call(W1, ?MODULE, many, [Count], 150000),
+    Listed = fun() ->
+        [Row || <<"[\"many\",", Row/binary>> <- string:split(names_command(Config, []), "\n", all)]
+    end,
+    ?awaitMatch(Count, length(Listed())),
+    ?assertEqual(Count, length(lists:usort(Listed()))),
+    ok = quorate_ct:call(W1, ?MODULE, end_all, [Pids]),
+    ?awaitMatch([], Listed()).
+
+names_command(Config, Words) ->
+    #{work := Work} = Context = ?config(context, Config),
+    [#{node := Member} | _] = ?config(members, Config),
+    Target = ["-t", atom_to_list(Member), "--cookie-file", filename:join(Work, "cookie")],
+    {0, Output, <<>>} = quorate_ct:run(Context, quorate, ["names" | Words ++ Target]),
+    Output.
 
 %% As a child that its supervisor starts again at once.
 the_name_of_a_run_before_is_taken_over(Config) ->
