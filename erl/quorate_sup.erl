@@ -350,7 +350,8 @@ local_dir(Settings) ->
                 end
         end
     catch
-        error:_ -> {error, "quorate: HOME is not set, so no data directory is known; set data_dir"}
+        error:Reason ->
+            {error, "quorate: " ++ quorate_data_dir:why_unknown(Reason) ++ "; set data_dir"}
     end.
 
 %% In development, after a build that had no program for this machine (packaging/build.sh).
@@ -368,10 +369,16 @@ log_local(Why, {durable, Dir}, true) when Why =/= setting ->
     logger:warning("quorate: local mode in production, because ~ts, and ~ts has states already. "
                    "They are not in PostgreSQL, and are lost with this disk. To use PostgreSQL "
                    "without them, ~ts", [cause(Why), Dir, remedy(Why)]);
-log_local(Why, {durable, Dir}, _) ->
+log_local(Why, {durable, Dir} = Place, _) ->
     logger:log(maps:get(Why, #{setting => info, no_program => warning}, notice),
-               "quorate: local mode, because ~ts; states are not replicated, and are kept in ~ts",
-               [cause(Why), Dir]).
+               "quorate: local mode, because ~ts; states are not replicated, and are kept in "
+               "~ts~ts", [cause(Why), Dir, found_states(Place)]).
+
+found_states(Place) ->
+    case quorate_local_store:has_sandboxes(Place) of
+        true -> ", which has states from an earlier run";
+        false -> ""
+    end.
 
 cause(setting) -> "member is local";
 cause(no_name) -> "this node has no name";

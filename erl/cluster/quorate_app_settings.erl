@@ -372,8 +372,8 @@ own_options() ->
 %% service may have none.
 default_dir(DataDir, Node) ->
     try DataDir(Node)
-    catch error:_ -> invalid("HOME is not set, so no data directory is known; set data_dir, or "
-                             "with existing members the dir of ownership_journal", [])
+    catch error:Reason -> invalid("~ts; set data_dir, or with existing members the dir of "
+                                  "ownership_journal", [quorate_data_dir:why_unknown(Reason)])
     end.
 
 %% A member keeps the name in its data, even if this node has another name today. A name on

@@ -5,14 +5,15 @@
 %%
 %% The default directory contains the name of this node. If nodes get new names, for example
 %% with each container, the data stay in a directory that is no longer used. The log then has
-%% a warning.
+%% a warning. Two projects whose nodes have the same name share the directory, so each start logs
+%% whether it has found data.
 %%
 %% Tests start without data, in a temporary directory. A test run ends abruptly, so the next
 %% run removes the directory.
 -module(quorate_data_dir).
 
 -export([default/1, temporary/0, prepare/2, owner/1, is_alone/1, begins_anew/1, is_in_use/1]).
--export([local/1, check_owner/2]).
+-export([local/1, check_owner/2, why_unknown/1]).
 
 %% @doc Returns the default directory: below the user's data directory, or a temporary one
 %% under `mix test'.
@@ -42,16 +43,24 @@ local(default) ->
 local(Dir) ->
     {durable, filename:join(Dir, "local")}.
 
-%% @doc Prepares the directory before the embedded member starts. Warns of unused data beside it,
-%% unless the user chose the directory.
+%% @doc Explains an error that one of the functions above has raised.
+-spec why_unknown(Reason :: term()) -> string().
+why_unknown(no_home) ->
+    "HOME is not set, so no data directory is known";
+why_unknown(Reason) ->
+    lists:flatten(io_lib:format("no default data directory is known, because of the error ~0tp",
+                                [Reason])).
+
+%% @doc Prepares the directory before the embedded member starts, and logs it. Warns of unused data
+%% beside it, unless the user chose the directory.
 -spec prepare(file:filename_all(), Member :: node()) -> ok.
 prepare(Dir, Member) ->
     try {temporary(), default(node())} of
         {Dir, _} -> remove_ended(filename:dirname(Dir));
-        {_, Dir} -> warn(Dir, atom_to_binary(Member));
-        _ -> ok
+        {_, Dir} -> ok = log_use(Dir, default), warn(Dir, atom_to_binary(Member));
+        _ -> log_use(Dir, chosen)
     catch
-        error:_ -> ok % The user has no directory.
+        error:_ -> log_use(Dir, chosen) % The user has no directory.
     end.
 
 %% @doc Returns the name of the member that a directory belongs to.
@@ -104,7 +113,10 @@ is_in_use(Dir) ->
 user_dir() ->
     case {os:getenv("HOME", ""), os:getenv("XDG_DATA_HOME", "")} of
         {"", [_ | _] = Dir} -> filename:join(Dir, "quorate");
-        _ -> filename:basedir(user_data, "quorate")
+        _ ->
+            try filename:basedir(user_data, "quorate")
+            catch error:{badmatch, error} -> error(no_home)
+            end
     end.
 
 %% An application of an umbrella keeps a directory of its own while that has data.
@@ -168,6 +180,20 @@ is_run(Name) ->
     [OsPid, Run] = string:split(Name, "-"),
     Run =:= run() orelse
         (OsPid =/= os:getpid() andalso quorate_os:is_alive(list_to_integer(OsPid))).
+
+%% Erlang's Logger hides `info' by default, so the case that can surprise is a notice.
+log_use(Dir, Origin) ->
+    case {owner(Dir), Origin} of
+        {none, _} ->
+            logger:info("quorate: using the data directory ~ts, which is new", [Dir]);
+        {{ok, _}, chosen} ->
+            logger:info("quorate: using the data directory ~ts, which has data from an earlier run",
+                        [Dir]);
+        {{ok, _}, default} ->
+            logger:notice("quorate: using the data directory ~ts, which has data from an earlier "
+                          "run. Projects whose nodes have the same name share it; set data_dir to "
+                          "keep them apart", [Dir])
+    end.
 
 %% Warns if this directory is new, and one beside it may have been this node's.
 warn(Dir, Name) ->

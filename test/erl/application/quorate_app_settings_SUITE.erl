@@ -252,11 +252,14 @@ mistakes_are_one_line(_) ->
 
 %% As in a container whose environment is empty.
 without_a_home_a_directory_must_be_given(_) ->
-    Read = fun(Settings) ->
+    Read = fun(Settings, Why) ->
         quorate_app_settings:read(Settings, ?NODE,
-                                  #{data_dir => fun(_) -> error({badmatch, error}) end,
-                                               owner => fun owner/1, host => fun(Host) -> Host end})
+                                  #{data_dir => fun(_) -> error(Why) end, owner => fun owner/1,
+                                    host => fun(Host) -> Host end})
     end,
-    ?assertMatch({error, "quorate: HOME is not set" ++ _}, Read([])),
-    ?assertMatch({error, "quorate: HOME is not set" ++ _}, Read([{member, {existing, [q1]}}])),
-    ?assertMatch({ok, _}, Read([{data_dir, "/d"}])).
+    ?assertMatch({error, "quorate: HOME is not set" ++ _}, Read([], no_home)),
+    ?assertMatch({error, "quorate: HOME is not set" ++ _},
+                 Read([{member, {existing, [q1]}}], no_home)),
+    ?assertMatch({error, "quorate: no default data directory is known, because of the error undef"
+                         ++ _}, Read([], undef)),
+    ?assertMatch({ok, _}, Read([{data_dir, "/d"}], no_home)).

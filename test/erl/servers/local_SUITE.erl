@@ -13,7 +13,8 @@ all() ->
     [choice_of_the_mode, locked_and_durable, damaged_files, a_member_takes_over,
      local_mode_stays_if_in_use, an_idle_node_gets_a_name, in_a_supervision_tree,
      other_systems_skip_the_program, production_stays_idle, production_keeps_local_states,
-     a_data_home_without_a_home, adopt_after_without_a_unit].
+     a_data_home_without_a_home, only_a_missing_home_is_called_so, a_start_names_its_directory,
+     a_local_start_says_that_it_has_states, adopt_after_without_a_unit].
 
 init_per_testcase(Case, Config) ->
     [{context, quorate_ct:start(Case)} | Config].
@@ -161,6 +162,39 @@ a_data_home_without_a_home(Config) ->
            filename:dirname(code:which(quorate)),
            " -eval 'io:format(\"~0p\", [catch quorate_data_dir:default(a@b)]), halt().'"],
     ?assertEqual("\"" ++ work(Config) ++ "/quorate/a@b\"", os:cmd(Erl)).
+
+only_a_missing_home_is_called_so(Config) ->
+    Ask = fun(Environment, Before) ->
+        os:cmd(["cd ", work(Config), " && mkdir -p cwd && cd cwd && env ", Environment,
+                " erl -noshell -pa ", filename:dirname(code:which(quorate)),
+                " -eval 'code:del_path(\".\"), ", Before,
+                "io:format(\"~0p\", [quorate_sup:local_place([{member, local}])]), halt().'"])
+    end,
+    ?assertMatch("{error,\"quorate: HOME is not set" ++ _, Ask("-u HOME -u XDG_DATA_HOME", "")),
+    %% The default directory of an unnamed node depends on its working directory.
+    ?assertMatch({match, _}, re:run(Ask("HOME=" ++ work(Config), "file:del_dir(\"../cwd\"), "),
+                                    "no default data directory.*enoent.*set data_dir")).
+
+%% Two projects whose nodes have the same name get the same directory.
+a_start_names_its_directory(Config) ->
+    Node = ct_nodes:boot(?config(context, Config), "node"),
+    Log = log(Config, Node),
+    ok = quorate_ct:call(Node, logger, set_primary_config, [level, info]),
+    _ = ct_nodes:run_application(Node, []),
+    await_line(Log, "info: .*data directory /.*/quorate/node@127.0.0.1, which is new"),
+    ok = quorate_ct:call(Node, application, stop, [quorate]),
+    _ = ct_nodes:run_application(Node, []),
+    await_line(Log, "notice: .*data directory /.*/quorate/node@127.0.0.1, which has data from an "
+                    "earlier run.*same name.*data_dir").
+
+a_local_start_says_that_it_has_states(Config) ->
+    Node = ct_nodes:run_application(under_mix(boot(Config, "node")), []),
+    {ok, 1} = call(Node, 1, {add, a}),
+    ok = quorate_ct:call(Node, application, stop, [quorate]),
+    Log = log(Config, Node),
+    ok = quorate_ct:call(Node, logger, set_primary_config, [level, notice]),
+    _ = ct_nodes:run_application(Node, []),
+    await_line(Log, "notice: .*are kept in /.*, which has states from an earlier run").
 
 adopt_after_without_a_unit(Config) ->
     Node = ct_nodes:boot(?config(context, Config), "node"),
