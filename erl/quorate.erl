@@ -962,11 +962,12 @@ acquire_lock(Id) -> acquire_lock(Id, #{}).
 %% renew_lock/3} extends it. Unlike {@link with_lock/3}, nothing stops a holder whose time is over.
 %% See docs/guides/locks.md.
 %%
-%% `ttl' is 10,000 by default. With `wait' the call queues for up to that time, which is added to
-%% the default `timeout'. An `ephemeral' lock has no state, and leaves no record. `holder' is for
-%% display, and this node by default. Errors: `{locked, #{epoch, holder}}', `already_exists' (the id
-%% of a sandbox), `state_lost', `too_many_locks', `unsupported'. After `timeout', the lock may be
-%% held for nobody until its `ttl' ends.
+%% `ttl' is 1,000 to 60,000 ms, and 10,000 by default. With `wait' the call queues for up to that
+%% many milliseconds, which are added to the default `timeout'.
+%% An `ephemeral' lock has no state, and leaves no record. `holder' is for display, and this node by
+%% default. Errors: `{locked, #{epoch, holder}}', `already_exists' (the id of a sandbox),
+%% `state_lost', `too_many_locks', `unsupported'. After `timeout', the lock may be held for nobody
+%% until its `ttl' ends.
 -spec acquire_lock(any_id(), opts(#{ttl => 1000..60000, wait => 0..3600000 | infinity,
                                     ephemeral => boolean(), holder => term(), rf => 1..7,
                                     timeout => time_limit()})) -> result(lock()).

@@ -111,7 +111,8 @@ defmodule Quorate do
 
   Every node may have it in its supervision tree. The child runs on one node, and the other nodes
   stand by to take over. A child that is killed because its node lost its lease is restarted once
-  the name is free, and the supervisor does not count that as a failure.
+  the name is free, and the supervisor does not count that as a failure. The command `quorate names`
+  shows where it runs, as does `node(GenServer.whereis(name))`.
 
       iex> name = {:via, Quorate, :clock}
       iex> clock = %{id: :clock, start: {Agent, :start_link, [fn -> 12 end, [name: name]]}}
@@ -713,7 +714,7 @@ defmodule Quorate do
           {:ok, result} | {:error, reason()}
         when result: term()
   def with_lock(id, fun, options \\ %{}) do
-    with :ok <- Options.check_id(id), do: :quorate.with_lock(id, fun, Options.to_map(options))
+    with :ok <- Options.check_id(id), do: :quorate.with_lock(id, fun, Options.of_lock(options))
   end
 
   @doc """

@@ -31,6 +31,10 @@ defmodule Quorate.Options do
 
   # An option whose value is nil counts as not given.
   @spec to_map(Enumerable.t()) :: map()
+  def to_map(options) when is_number(options) or is_atom(options) do
+    raise ArgumentError, "expected options as a keyword list or a map, got: #{inspect(options)}"
+  end
+
   def to_map(options) do
     for {key, value} <- :quorate_input.options(Map.new(options)), value != nil, into: %{} do
       if key in [:checkpoint, :restarts, :resources, :placement, :history, :budget] and
@@ -39,6 +43,17 @@ defmodule Quorate.Options do
          else: {key, value}
     end
   end
+
+  # Other libraries take a duration in this place, for either of two purposes.
+  @spec of_lock(Enumerable.t()) :: map()
+  def of_lock(ms) when is_integer(ms) do
+    raise ArgumentError,
+          "expected options as a keyword list or a map, got: #{ms}. For how long the lock lasts, " <>
+            "pass ttl: #{ms}, in milliseconds from 1,000 to 60,000. For how long to wait for " <>
+            "it, pass wait: #{ms}, in milliseconds too"
+  end
+
+  def of_lock(options), do: to_map(options)
 
   defguardp is_module_spec(spec) when is_atom(spec) or tuple_size(spec) == 2
 

@@ -93,8 +93,8 @@ defmodule Quorate.QuorumManager do
   The lock lasts `:waited` + `:ttl` milliseconds from the moment this call was made, and
   `renew_lock/3` extends it. Unlike `Quorate.with_lock/3`, nothing stops a holder whose time is over.
 
-  Options: `:ttl`, from 1,000 to 60,000 (10,000); `:wait`, how long to queue for the lock (0), which
-  is added to the default `:timeout`; `:ephemeral`, for a lock without a state that leaves no
+  Options: `:ttl`, from 1,000 to 60,000 ms (10,000); `:wait`, how long to queue for the lock (0 ms),
+  which is added to the default `:timeout`; `:ephemeral`, for a lock without a state that leaves no
   record; `:holder`, any term for display (this node); `:rf`; `:timeout`.
   Errors: `{:locked, %{epoch: epoch, holder: holder}}`, `:already_exists` (the
   id of a sandbox), `:state_lost`, `:too_many_locks`, `:unsupported`. After `:timeout`, the lock may
@@ -115,7 +115,7 @@ defmodule Quorate.QuorumManager do
   @spec acquire_lock(Quorate.id(), Quorate.options()) ::
           {:ok, :quorate.lock()} | {:error, Quorate.reason()}
   def acquire_lock(id, options \\ %{}) do
-    with :ok <- Options.check_id(id), do: :quorate.acquire_lock(id, Options.to_map(options))
+    with :ok <- Options.check_id(id), do: :quorate.acquire_lock(id, Options.of_lock(options))
   end
 
   @doc """

@@ -21,6 +21,8 @@ explain(Syntax, servers) ->
                                       "{:name, Name} without a slash, or :all", []})};
 explain(_, job_name) ->
     {ok, <<"the name of a job or wait is incomplete; give all of it, or only its first element">>};
+explain(_, ttl) ->
+    {ok, <<"the ttl of a lock is a number of milliseconds from 1,000 to 60,000">>};
 explain(Syntax, {Key, _}) when Key =:= budget; Key =:= placement; Key =:= resources ->
     explain(Syntax, Key);
 explain(Syntax, Key) ->

@@ -17,6 +17,22 @@ defmodule Quorate.WithLockTest do
     assert Quorate.with_lock("raises", fn -> :free end, wait: 0) == {:ok, :free}
   end
 
+  test "a number in place of the options is explained" do
+    usage = ~r/got: 5000.*ttl: 5000.*milliseconds from 1,000 to 60,000.*wait: 5000/
+
+    assert_raise ArgumentError, usage, fn -> Quorate.QuorumManager.acquire_lock("n", 5000) end
+    assert_raise ArgumentError, usage, fn -> Quorate.with_lock("n", fn -> :ok end, 5000) end
+
+    assert_raise ArgumentError, ~r/keyword list or a map, got: 5000/, fn ->
+      Quorate.QuorumManager.renew_lock("n", 1, 5000)
+    end
+  end
+
+  test "a ttl in seconds is explained" do
+    assert {:error, {:badarg, :ttl} = reason} = Quorate.QuorumManager.acquire_lock("n", ttl: 30)
+    assert :quorate_server.format_error(reason) =~ "milliseconds from 1,000 to 60,000"
+  end
+
   test "a registry outlives the function, and its tasks and supervisors don't" do
     start_supervised!({Registry, keys: :unique, name: __MODULE__})
     registry = Process.whereis(__MODULE__.PIDPartition0)
