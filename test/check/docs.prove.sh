@@ -149,6 +149,11 @@ export PARTS=words
 refuses 'the path "For servers" lacks start/production-checklist.md' \
     docs/README.md 's,(start/production-checklist.md),,'
 
+export PARTS=size
+refuses 'size: README.md says 100000 lines of C' README.md 's/[0-9,]* lines of C/100,000 lines of C/'
+refuses 'size: README.md says 900000 of Erlang' README.md 's/[0-9,]* of Erlang and/900,000 of Erlang and/'
+refuses 'size: README.md has no number' README.md 's/lines of C/lines in C/'
+
 wait
 passed=$(cat "$work"/answer* | grep -c -x passed || true)
 cat "$work"/answer* | grep -v -x passed || true

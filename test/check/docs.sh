@@ -1,7 +1,7 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
 # Whether the documents agree with the sources, in both directions: settings,
-# options, exit codes, log events, errors, limits, calls, folders, files, links.
+# options, exit codes, log events, errors, limits, calls, folders, files, links, size.
 # What both have is written down in the same form, then compared.
 #   docs.sh          compares
 #   docs.sh prove    before that, proves for each comparison that it can fail
@@ -423,7 +423,25 @@ check_words() {
     reading_path "For an Erlang team"
 }
 
-all="tables settings events calls errors servers limits folders proofs paths links words"
+# The README's size counts all lines of the product, without its tests. It is rounded, so it may be
+# off by 3 %.
+check_size() {
+    # size WHAT ENDINGS FOLDER: WHAT follows the number in the README.
+    size() {
+        local stated lines
+        stated=$(flat README.md | grep -o -P "[0-9,]+(?= $1)" | tr -d , || true)
+        lines=$(files_in "$2" "$3" | xargs cat | wc -l)
+        if [ -z "$stated" ]; then
+            finding "size: README.md has no number before \"$1\""
+        elif [ $((stated * 100)) -lt $((lines * 97)) ] || [ $((stated * 100)) -gt $((lines * 103)) ]; then
+            finding "size: README.md says $stated $1, but $3 has $lines lines"
+        fi
+    }
+    size "lines of C" "c h" c_src
+    size "of Erlang and Elixir" "erl hrl ex" erl
+}
+
+all="tables settings events calls errors servers limits folders proofs paths links words size"
 for part in ${PARTS:-$all}; do
     "check_$part"
 done
