@@ -1028,11 +1028,24 @@ detect_partition() -> read(partition_detector, detect_partition, []).
 
 %% @doc Returns the details behind {@link detect_partition/0}: the expected and missing nodes, the
 %% groups of members that reach each other, round-trip times, and how long sandboxes keep running
-%% without a majority. docs/guides/partitions.md explains each key.
+%% without a majority.
 %%
 %% The result is `#{verdict, since => Ms, quorum => boolean(), deadline => Ms or undefined, expected
 %% => [Node], missing => [Node], unheard => [Node], groups => [[Node]], one_way => [{From, To}], rtt
 %% => #{Node => #{last => Us, median => Us}}}'.
+%%
+%% <ul>
+%% <li>`quorum': whether this side has a majority of the voters.</li>
+%% <li>`deadline': without a majority, the time until the first worker here stops its
+%%     sandboxes.</li>
+%% <li>`expected', `missing': the members and the workers with a lease, and which of them are
+%%     unreachable.</li>
+%% <li>`unheard': members that no reachable member reaches, which are the other side of a full
+%%     partition.</li>
+%% <li>`groups': sets of mutually reachable members, which overlap in a partial partition.</li>
+%% <li>`one_way': `From' reaches `To', but `To' doesn't reach `From'.</li>
+%% <li>`rtt': round-trip times, including processing.</li>
+%% </ul>
 -spec partition_report() -> map() | {error, reason()}.
 partition_report() -> read(partition_detector, partition_report, []).
 

@@ -19,7 +19,7 @@ defmodule Quorate.PartitionDetector do
   defdelegate detect_partition(), to: :quorate
 
   @doc """
-  Returns the details behind `detect_partition/0`; [Partitions](partitions.md) explains each key.
+  Returns the details behind `detect_partition/0`; `:quorate.partition_report/0` explains each key.
 
       iex> Quorate.PartitionDetector.partition_report().missing
       []

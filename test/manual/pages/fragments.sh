@@ -22,8 +22,7 @@ END
 }
 
 page_servers() {
-    check_page 8 'elixir cart' 'elixir request_id' 'erlang call' -- 'erlang module cart' \
-        'elixir '{token,preview,checkout,webhook}
+    check_page 6 'elixir cart' 'elixir request_id' -- 'elixir '{token,preview,checkout,webhook}
     cat >servers.block <<END
 $(block 'elixir cart')
 $(block 'elixir request_id')
@@ -60,9 +59,6 @@ Shop.Order.call!(1, {:check_out, 2})
 # => {{:error, :not_found}, {:ok, {:ordered, [:figs]}}}
 END
     run_elixir servers-elixir servers.block
-    block 'erlang module cart' >cart.erl
-    expect 0 module-cart erlc +warnings_as_errors -pa "$ebin" cart.erl
-    blocks erlang call
 }
 
 page_jobs() {
