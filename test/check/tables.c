@@ -116,13 +116,12 @@ static void print_commands(void)
     (void)putchar('\n');
 }
 
-static void print_check(const char *name, const char *scope,
-                        const char *severity, const char *meaning,
-                        const char *action, const char *advice)
+static void print_check(const char *name, const char *severity,
+                        const char *meaning, const char *action,
+                        const char *advice)
 {
-    (void)printf("| `%s` | %s | %s | %s | %s | %s |\n", name, severity,
-                 strcmp(scope, "CLUSTER") == 0 ? "any member" : "itself",
-                 meaning, action, advice);
+    (void)printf("| `%s` | %s | %s | %s | %s |\n", name, severity, meaning,
+                 action, advice);
 }
 
 static void print_checks(void)
@@ -131,11 +130,11 @@ static void print_checks(void)
 #define WARNING  "warning"
 #define CRITICAL "critical"
 #define CHECK(name, scope, severity, patience_ms, meaning, action, advice) \
-    print_check(#name, #scope, severity, meaning, action, advice);
+    print_check(#name, severity, meaning, action, advice);
 #define SHARE(name, function, ...) CHECK(name, __VA_ARGS__)
 
-    (void)printf("| name | severity | seen by | meaning | what Quorate does | "
-                 "what you can do |\n|---|---|---|---|---|---|\n");
+    (void)printf("| name | severity | meaning | what Quorate does | "
+                 "what you can do |\n|---|---|---|---|---|\n");
     CHECK_TABLE(CHECK, SHARE)
 }
 
