@@ -6,6 +6,9 @@
 %%
 %% Such a server may sleep between its attempts, and wake on another node. So an entry outlives the
 %% process, until the cluster shows that the server is deleted or has run elsewhere.
+%%
+%% After a restart, a node wakes the servers with held, failing or failed work, and pauses for 5 s
+%% after every 1,000. `servers_hung' needs 60 to 90 s to appear, and up to 30 s to end.
 -module(quorate_server_findings).
 -behaviour(gen_server).
 

@@ -1,7 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0
  * What the audit log shows of a call's arguments: only the kinds of arguments
  * and the keys of maps that are listed here. All others may have secrets or
- * data of users, and so may those that are added later. */
+ * data of users, and so may those that are added later.
+ *
+ * Names may be personal data. So a record has only the labels of a `name`
+ * filter and of `forget`, and only if they are atoms. Of `job_options` it has
+ * the keys. Names from `quorate jobs` and the dashboard are text, and always
+ * hidden. */
 #include "api/arguments.h"
 
 #include "api/config.h"

@@ -2,7 +2,8 @@
  * Sends the spans of this member and its workers to a collector, by OTLP over
  * HTTP. One request is under way while the next is written, a little at each
  * tick. The rings are the queue: what leaves them unread is lost, and counted.
- */
+ *
+ * A member sends once a second, and tries each request up to six times. */
 #include "base/err.h"
 #include "io/sys.h"
 #include "node/shared/metric_read.h"

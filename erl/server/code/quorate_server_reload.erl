@@ -3,6 +3,10 @@
 %% @doc Notices when the code of a running server has changed, so that its state is loaded again and
 %% never saved under the wrong `vsn'. It keeps the digests of the server's module and of the modules
 %% of its Elixir structs, which a recompilation or a hot upgrade can replace at any moment.
+%%
+%% After a write it searches only the first terms of the state for new types of structs, and may
+%% therefore miss a change to a struct's module. An exception in a callback makes it search the
+%% whole state.
 -module(quorate_server_reload).
 
 -include("../quorate_server_process.hrl").

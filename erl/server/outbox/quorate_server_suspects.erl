@@ -7,6 +7,8 @@
 %% A suspect waits for its turn before its attempt is counted, and keeps the turn until it has saved
 %% a step or its outcome. The wait is limited, because the crashes may have had another cause, and
 %% thousands of long jobs may be suspects.
+%%
+%% It waits for about a minute at most, or for ten after a further crash or before its last attempt.
 -module(quorate_server_suspects).
 
 -include("../quorate_server.hrl").

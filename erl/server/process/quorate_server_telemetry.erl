@@ -3,6 +3,9 @@
 %% @doc Publishes the telemetry events below `[quorate, server]' (docs/reference/telemetry.md): a
 %% span around each call, callback, timer, task, job, step and write. The events are those of
 %% `telemetry:span/3', except that a returned error can also end a span as an exception.
+%%
+%% With no handler attached to these events, a span only reads a flag. A `sys' debug function in the
+%% process of the library `telemetry' keeps the flag current.
 -module(quorate_server_telemetry).
 
 -include("../quorate_server.hrl").

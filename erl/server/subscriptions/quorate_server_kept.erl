@@ -10,6 +10,10 @@
 %%
 %% At a limit a log stops growing, but offsets go on. So a subscriber that keeps up still gets all
 %% events. Other nodes use the registered name and the messages.
+%%
+%% A run that skips a saved step has a gap until it keeps its next event. Subscribers then get
+%% `ended' and `started', and all events that this run has kept. Further saved steps of the same run
+%% cause no more notices.
 -module(quorate_server_kept).
 -behaviour(gen_server).
 

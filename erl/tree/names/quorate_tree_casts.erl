@@ -16,6 +16,8 @@
 %% all casts of this node count, and the trees that stop together share one round.
 %%
 %% This server stops after the sandboxes and before the relays, and gives those time to deliver.
+%%
+%% The relays get half of what remains of `stop_timeout' for that.
 -module(quorate_tree_casts).
 -behaviour(gen_server).
 
