@@ -28,16 +28,19 @@ check({repository, Name, KeyFile}, Title, [{_, _, Dir} = Member] = Members, Fact
         {0, _} = backup("create", Repository, Member),
         {0, _} = backup("verify", Repository, none)
     end);
-%% The member of then continues with the loaded dump. Then a new cluster adopts the same dump.
-check({postgres, Dump}, Title, [{Name, Number, Dir}] = Members, Facts) ->
-    File = filename:join(filename:dirname(Dir), Dump),
+%% The member of then continues with the loaded dump.
+check({own_database, Dump}, Title, [{Name, _, Dir}] = Members, Facts) ->
     ok = compat_postgres:start(),
-    ok = compat_postgres:load(File),
+    ok = compat_postgres:load(filename:join(filename:dirname(Dir), Dump)),
     Arguments = compat_postgres:arguments(),
     Old = compat_data:start(Members, Arguments),
     ok = accept_database(Name),
-    serve(Title, Members, Arguments, Old, Facts),
-    ok = compat_postgres:load(File),
+    serve(Title, Members, Arguments, Old, Facts);
+%% After that, a new cluster adopts the same dump.
+check({postgres, Dump}, Title, [{_, Number, Dir}] = Members, Facts) ->
+    check({own_database, Dump}, Title, Members, Facts),
+    ok = compat_postgres:load(filename:join(filename:dirname(Dir), Dump)),
+    Arguments = compat_postgres:arguments(),
     Adopters = [{'adopter@127.0.0.1', Number, Dir ++ "-new"}],
     New = compat_data:start(Adopters, ["--await-restore" | Arguments]),
     %% The exit code is 1 if this is another server than that of the fixture.

@@ -11,7 +11,8 @@ main() ->
     All = ["single", "killed", "snapshot", "trio", "grown", "embedded", "tables", "restarted",
            "restarted3", "carryover", "adoption", "trees", "records", "rooms", "rooms_postgres",
            "durable", "children", "tree_parts", "tree_origins", "locks", "locks_backup",
-           "locks_postgres", "pollers", "guarded"
+           "locks_postgres", "pollers", "guarded", "ephemeral", "ephemeral_backup", "locks_local",
+           "lost_bucket", "restore_with_copy"
            | compat_write_servers:names() ++ compat_write_jobs:names()],
     Only = string:lexemes(os:getenv("COMPAT_ONLY", string:join(All, " ")), " "),
     compat:run("make-fixtures", fun() ->
@@ -267,6 +268,21 @@ fixture("locks_backup") ->
 
 fixture("locks_postgres") ->
     compat_locks:in_postgres();
+
+fixture("ephemeral") ->
+    compat_locks:ephemeral_on_members();
+
+fixture("ephemeral_backup") ->
+    compat_locks:ephemeral_in_backup();
+
+fixture("locks_local") ->
+    compat_locks:in_local_mode();
+
+fixture("lost_bucket") ->
+    compat_lost_bucket:fixture();
+
+fixture("restore_with_copy") ->
+    compat_restore:fixture();
 
 fixture("pollers") ->
     compat_write_pollers:pollers();

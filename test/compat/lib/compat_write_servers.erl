@@ -2,7 +2,7 @@
 %% Makes the fixtures that compat_open opens: servers in each place where their states are stored.
 -module(compat_write_servers).
 -export([names/0, fixture/1]).
--export([await_evicted/1, call/3, finish/5, numbered/1, sleep/2, snapshot/2]).
+-export([await_evicted/1, call/3, finish/5, numbered/1, sleep/2, sleepers/3, snapshot/2]).
 -import(compat, [ask/4, on/2, work/1]).
 -import(compat_facts, [record/2]).
 
