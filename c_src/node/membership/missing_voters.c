@@ -47,8 +47,11 @@ static const char *advice(const struct node *node)
                "does, `quorate health` says why";
     }
     return "start these members on their own data directories, since an empty "
-           "one has no vote; if these are lost, stop all members and run "
-           "`quorate recover plan DIR...` with all remaining directories";
+           "one has no vote; if the cluster has replaced them and this member, "
+           "start this one with an empty --data-dir and --join; if the "
+           "majority "
+           "is lost, stop all members and run `quorate recover plan DIR...` "
+           "with all remaining directories";
 }
 
 void missing_voters_tick(struct node *node)

@@ -144,9 +144,39 @@ static void provide_successor(void)
     }
 }
 
+/* Returns whether the cluster has removed it, and all members that it knows. */
+static bool is_stranded(const struct host *host, const struct host *leader)
+{
+    const struct members *known = &host->node->members;
+
+    for (uint32_t i = 0; i < known->count; i++) {
+        if (members_by_name(&leader->node->members,
+                            members_at(known, i)->name) != NULL) {
+            return false;
+        }
+    }
+    return !membership_is_waiting(host->node);
+}
+
+/* docs/operations/members.md: "A machine is lost". */
+static void replace_stranded_members(void)
+{
+    const struct host *leader = members_settled_leader();
+
+    FOREACH_MEMBER_HOST (host) {
+        if (leader != NULL && host->node != NULL && is_stranded(host, leader)) {
+            trace("%s knows no member any more, and gets an empty disk",
+                  host->name);
+            member_crash(host, 0);
+            member_wipe(host);
+        }
+    }
+}
+
 void remedies_apply(void)
 {
     upgrade_finish();
+    replace_stranded_members();
     provide_successor();
     end_deployments();
     FOREACH_WORKER_HOST(host)
