@@ -261,12 +261,14 @@ on({know, Others}, _, #lease{members = Members} = Lease) ->
     {[], Lease#lease{members = Members ++ (lists:usort(Others) -- Members)}};
 on({lease_lost, #{incarnation := I}}, Now, #lease{incarnation = I} = Lease) ->
     over(lease_lost, Now, Lease);
+%% The member has granted a lease whose answer came too late, or was lost. It would take the silence
+%% for a hung worker. After `left' it no longer serves this worker, so its answers don't count.
+on({probe, #{incarnation := I, member := Member}}, _,
+   #lease{incarnation = I, home = undefined, pending = Pending} = Lease) ->
+    Others = [Attach || {_, Asked} = Attach <- Pending, Asked =/= Member],
+    {[{left, Member, I}], Lease#lease{pending = Others}};
 on({probe, #{incarnation := I, member := Member}}, _, #lease{incarnation = I} = Lease) ->
-    #lease{home = Home, until = Until} = Lease,
-    case is_integer(Until) andalso Home =/= Member of
-        true -> {[{left, Member, I}], Lease};
-        false -> {[], Lease}
-    end;
+    {[{left, Member, I} || Member =/= Lease#lease.home], Lease};
 on({probe, #{incarnation := Old, member := Member}}, _, Lease) ->
     {[{detach, Member, Old}], Lease};
 on({refused, Reason}, Now, #lease{phase = attaching} = Lease) ->
@@ -279,6 +281,9 @@ on(_, _, Lease) ->
 attach(Now, #lease{members = Members, cluster = Cluster} = Lease)
   when Members =:= []; Cluster =:= undecided ->
     {[], Lease#lease{next = Now + ?ATTACH_RETRY_MS}};
+%% The clock identifies an attach, for this worker and for the members, so two can't share it.
+attach(Now, #lease{pending = [{Now, _} | _]} = Lease) ->
+    {[], Lease#lease{phase = attaching, next = Now + 1}};
 attach(Now, #lease{members = [Member | Rest], incarnation = I} = Lease) ->
     Pending = lists:sublist([{Now, Member} | Lease#lease.pending], 8),
     {monitor_if_new(Member, Lease) ++ [{attach, Member, I, Now}],

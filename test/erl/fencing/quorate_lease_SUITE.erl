@@ -13,6 +13,7 @@
          silent_member_is_left_in_time/1, answer_of_an_earlier_attach_counts/1,
          later_attach_moves_the_lease/1, later_attach_is_not_disturbed/1,
          answer_to_an_old_incarnation_is_ignored/1, grant_that_is_over_is_ignored/1,
+         unused_grant_is_no_hung_worker/1, attaches_have_different_clocks/1,
          late_grant_is_renewed_at_once/1, first_grant_needs_time_for_a_renewal/1,
          lease_lost_starts_a_new_incarnation/1, old_claims_are_not_started/1,
          own_member_is_preferred_when_ready/1, members_come_and_go/1,
@@ -302,6 +303,27 @@ member_that_was_left_is_told(_) ->
     ?assertEqual({[{left, ?OWN, I}], Moved}, quorate_lease:step(Probe, 630, Moved)),
     ?assertEqual({[], Moved},
                  quorate_lease:step({probe, #{incarnation => I, member => ?OTHER}}, 640, Moved)).
+
+%% The answer came too late. Its member waits for keepalives, and would kill a silent worker.
+unused_grant_is_no_hung_worker(_) ->
+    Unused = attached(new(), 0, ?TTL - 10, 7),
+    ?assertEqual(undefined, quorate_lease:home(Unused)),
+    {_, Ready} = quorate_lease:step({member_ready, ?OWN}, ?TTL, Unused),
+    I = quorate_lease:incarnation(Ready),
+    {Effects, Left} = quorate_lease:step({probe, #{incarnation => I, member => ?OWN}}, ?TTL, Ready),
+    ?assertEqual([{left, ?OWN, I}], Effects),
+    %% That member forgets the worker, even if it has answered the second attach meanwhile.
+    ?assertEqual({[], Left}, quorate_lease:step({attached, body(Left, ?TTL, 7)}, ?TTL + 5, Left)).
+
+%% The answer of the first member would count as that of the second.
+attaches_have_different_clocks(_) ->
+    {_, Asked} = quorate_lease:step(tick, 0, quorate_lease:new(undefined, [?OTHER], 0)),
+    {[], Ready} = quorate_lease:step({member_ready, ?OWN}, 0, Asked),
+    ?assertEqual(1, quorate_lease:deadline(Ready)),
+    {Effects, Both} = quorate_lease:step(tick, 1, Ready),
+    ?assertMatch([{monitor, ?OWN}, {attach, ?OWN, _, 1}], Effects),
+    {_, Lease} = quorate_lease:step({attached, body(Both, 0, 7)}, 5, Both),
+    ?assertEqual(?OTHER, quorate_lease:home(Lease)).
 
 %% At the end both the one that granted and the one that was asked are told.
 end_is_told_to_both(_) ->

@@ -95,6 +95,11 @@ static void attach(struct step *step)
     const unsigned member = members->at[0];
 
     ensure(members->count > 0);
+    if (lease->pending_count > 0 && lease->pending[0].clock == step->now) {
+        lease->phase = LEASE_ATTACHING;
+        lease->next = step->now + 1;
+        return;
+    }
     monitor_if_new(step, member);
     emit(step, DO_ATTACH, member, lease->incarnation);
     lease->pending_count =
@@ -243,14 +248,29 @@ static void member_ready(struct step *step, unsigned member)
     attach(step);
 }
 
+static void forget_pending(struct lease *lease, unsigned member)
+{
+    size_t kept = 0;
+
+    for (size_t i = 0; i < lease->pending_count; i++) {
+        if (lease->pending[i].member != member) {
+            lease->pending[kept++] = lease->pending[i];
+        }
+    }
+    lease->pending_count = kept;
+}
+
 static void probe(struct step *step, const struct lease_event *event)
 {
-    const struct lease *lease = step->lease;
+    struct lease *lease = step->lease;
 
     if (lease->phase == LEASE_LEFT ||
         event->incarnation != lease->incarnation) {
         emit(step, DO_DETACH, event->member, event->incarnation);
-    } else if (lease->until != NEVER && lease->home != event->member) {
+    } else if (lease->home == 0) {
+        emit(step, DO_LEFT, event->member, event->incarnation);
+        forget_pending(lease, event->member);
+    } else if (lease->home != event->member) {
         emit(step, DO_LEFT, event->member, event->incarnation);
     }
 }
