@@ -3,6 +3,8 @@
 #include "node/membership/internal.h"
 #include "registry/evicted.h"
 
+#include <string.h>
+
 enum { EMPTY_MS = 10000 }; /* longest time without a state that moves away */
 
 /* Returns whether these states would have too few replicas without this member.
@@ -51,14 +53,73 @@ uint64_t replicas_count_needing(const struct node *node, uint64_t id)
     return count_needing(node, id, 0);
 }
 
+static bool will_need(const struct node *node, const struct evicted_set *set,
+                      uint64_t id)
+{
+    struct replica_group next = {.count = set->next_count};
+
+    memcpy(next.members, set->next, sizeof(next.members));
+    return set->next_number != 0 && needs(node, &next, id, 0);
+}
+
+/* Counts the states that will need this member when their open moves end. */
+static uint64_t count_coming(const struct node *node, uint64_t id)
+{
+    const struct registry *registry = &node->machine.registry;
+    const struct evicted *evicted = registry->evicted;
+    uint64_t count = 0;
+
+    for (uint32_t i = 0; i < registry->replica_sets.count; i++) {
+        const struct replica_group *set = &registry->replica_sets.sets[i];
+
+        count += needs(node, set, id, 0) ? set->coming : 0;
+    }
+    if (evicted == NULL) {
+        return count;
+    }
+    for (uint32_t i = 0; i < evicted->set_count; i++) {
+        if (will_need(node, &evicted->sets[i], id)) {
+            count += evicted->sets[i].states;
+        }
+    }
+    return will_need(node, &evicted->holders, id)
+               ? u64_max(count, evicted->counts[ENTRIES_MEMBERS])
+               : count;
+}
+
+/* Counts the states that need a leaver without a vote. Any voter that stays may
+ * take them over, without asking the leader. */
+static uint64_t count_inherited(const struct node *node, uint64_t id)
+{
+    const struct membership *now = consensus_membership(node);
+    const struct takeover *open = &node->machine.takeover;
+    uint64_t count = 0;
+
+    if (open->to == id) {
+        return count_needing(node, open->from, 0);
+    }
+    if ((membership_roles(now, id) & ROLE_VOTER) == 0 ||
+        !member_stays(members_by_id(&node->members, id))) {
+        return 0;
+    }
+    for (uint32_t i = 0; i < now->learner_count; i++) {
+        if (member_leaves(members_by_id(&node->members, now->learners[i]))) {
+            count += count_needing(node, now->learners[i], 0);
+        }
+    }
+    return count;
+}
+
 /* A voter that is silent may have lost its disk. */
 uint64_t replicas_count_blocking(const struct node *node)
 {
     const struct member_change *change = &node->membership->change;
+    const uint64_t id = change->entry.id;
+    const uint64_t since_ms =
+        change->kind == MEMBER_CHANGE_REMOVE ? change->began_ms : 0;
 
-    return count_needing(node, change->entry.id,
-                         change->kind == MEMBER_CHANGE_REMOVE ? change->began_ms
-                                                              : 0);
+    return count_needing(node, id, since_ms) + count_coming(node, id) +
+           count_inherited(node, id);
 }
 
 bool replicas_may_leave(struct node *node, uint64_t count)
