@@ -407,6 +407,16 @@ static bool is_to_drop(const struct voter_plan_input *input,
              successor(input, input->now, 0, 0) == NULL));
 }
 
+/* A leaver that is back before it was dropped may never copy the states again,
+ * so it can't take over or improve the spread. It rejoins as a new member. */
+static bool is_to_renew(const struct voter_plan_input *input,
+                        const struct voter_plan_member *member)
+{
+    return input->keeps_spread && member->has_left && !member->is_named &&
+           voter_plan_stays(member) &&
+           member->since_ms >= input->settings.well_ms;
+}
+
 static struct voter_plan plan_learners(const struct voter_plan_input *input)
 {
     struct voter_plan plan = {.target = *input->now};
@@ -415,8 +425,10 @@ static struct voter_plan plan_learners(const struct voter_plan_input *input)
         const struct voter_plan_member *member = &input->members[i];
         uint32_t roles = membership_roles(input->now, member->id);
 
-        if (roles == ROLE_LEARNER && is_to_drop(input, member)) {
-            plan.type = VOTER_PLAN_DROP;
+        if (roles == ROLE_LEARNER &&
+            (is_to_drop(input, member) || is_to_renew(input, member))) {
+            plan.type = is_to_drop(input, member) ? VOTER_PLAN_DROP
+                                                  : VOTER_PLAN_MAKE_ROOM;
             plan.loses = member->id;
             take(plan.target.learners, &plan.target.learner_count, member->id);
             return plan;

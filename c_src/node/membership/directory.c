@@ -22,7 +22,10 @@ static void remove_member(struct node *node, struct member *member)
     log_line(LOG_INFO, "member_forgotten", "member=%.*s",
              (int)member->name.size, (const char *)member->name.data);
     if (own != NULL) {
-        hello_refuse(node, own, "removed");
+        /* The table of a waiting member may have others that wait. */
+        hello_refuse(node, own,
+                     membership_is_waiting(node) ? "unknown_member"
+                                                 : "removed");
         links_member_gone(node, own);
     }
     ensure(links_pointing_to(node, member) == NULL);

@@ -22,6 +22,7 @@
 
 enum {
     AGAIN_MS = 1000,
+    FAILED_AGAIN_MS = 5000,
     THERE_MS = 5000,
     OUTDATED_AGAIN_MS = 15000,
     MAKE_ROOM_MS = 60000
@@ -76,6 +77,7 @@ bool dropped_rejoin(struct node *node, const char *why)
 
     if (rv != 0) {
         log_line(LOG_ERROR, "begin_anew_failed", "why=\"%s\"", err_text(rv));
+        node->membership->dropped.again_ms = node->now_ms + FAILED_AGAIN_MS;
         return false;
     }
     log_line(LOG_WARN, "begins_anew",
@@ -105,6 +107,18 @@ static bool is_by_operator(const struct node *node, const struct member *by)
     return by != NULL && node->now_ms - by->redial.linked_ms >= THERE_MS;
 }
 
+/* A member that believed such a refusal could reset itself while it gets the
+ * only vote. Its next hello gets an answer from the log. */
+bool dropped_is_too_early(const struct node *node, const struct member *by)
+{
+    if (membership_is_waiting(node)) {
+        return by == NULL;
+    }
+    return node->now_ms < node->membership->dropped.new_until_ms &&
+           (by == NULL || by->id != consensus_leader(node)) &&
+           membership_roles(consensus_membership(node), node->self->id) != 0;
+}
+
 bool dropped_refused(struct node *node, bool is_removed,
                      const struct member *by)
 {
@@ -125,7 +139,8 @@ bool dropped_refused(struct node *node, bool is_removed,
         return true;
     }
     if (membership_is_waiting(node) ||
-        (!is_removed && node->now_ms - node->started_ms < THERE_MS)) {
+        (!is_removed && (node->now_ms - node->started_ms < THERE_MS ||
+                         node->now_ms < dropped->new_until_ms))) {
         /* The peer doesn't know yet that this member waits, or has joined. */
         dropped->again_ms = node->now_ms + AGAIN_MS;
         return by == NULL;
@@ -136,7 +151,8 @@ bool dropped_refused(struct node *node, bool is_removed,
     if (is_removed && !dropped->is_expelled) {
         if (!dropped_rejoin(node, makes_room
                                       ? "a member in another zone or on "
-                                        "another host needs its place"
+                                        "another host needs its place, or it "
+                                        "has given its replicas away"
                                       : "it was replaced while it was away")) {
             return false;
         }
@@ -166,6 +182,9 @@ void dropped_tick(struct node *node)
 {
     struct dropped *dropped = &node->membership->dropped;
 
+    if (membership_is_waiting(node)) {
+        dropped->new_until_ms = node->now_ms + THERE_MS;
+    }
     /* It may be dropped before the leader invites it, and nobody would say. */
     if (node->membership->is_outdated && dropped->again_ms == 0 &&
         !dropped->is_expelled && voters_admit_this_member(node)) {

@@ -162,8 +162,8 @@ static void refused(struct node *node, struct link *link, struct bytes code)
     bool is_removed = bytes_is(code, "removed");
     size_t i;
 
-    if (is_removed && link->member == NULL && membership_is_waiting(node)) {
-        is_removed = false; /* it has not been a member yet */
+    if (is_removed && dropped_is_too_early(node, link->member)) {
+        is_removed = false;
         code = bytes_of_string("unknown_member");
     }
     if (bytes_is(code, "gone_over") && dropped_merged(node)) {

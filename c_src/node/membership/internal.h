@@ -97,6 +97,7 @@ struct dropped {
     bool is_expelled;       /* this member was dropped while it was running */
     uint64_t again_ms;      /* time of this member's next hello; 0: none */
     uint64_t makes_room_ms; /* until then a removal is for another member */
+    uint64_t new_until_ms;  /* it has waited until a moment ago */
 };
 
 /* Since when the members have not changed: calm.c. */
@@ -301,6 +302,10 @@ void newcomers_put_off(struct node *node, uint64_t id, uint64_t ms);
 /* Finds out whether a peer that isn't a member was one, and tells it. False:
  * not now. */
 bool dropped_ask(struct node *node, const struct descriptor *descriptor);
+
+/* Returns whether a refusal as `removed` may be about the time before this
+ * member's admission. `by` is as below. */
+bool dropped_is_too_early(const struct node *node, const struct member *by);
 
 /* Called when this member was refused as unknown or removed. `by`: a member
  * that knew it until now, or NULL. Returns whether that is expected: it is

@@ -50,8 +50,9 @@ static void silent(struct cluster *c, uint64_t id, uint32_t ms)
  * and learners of then. */
 static void expect(const struct cluster *c, const char *text)
 {
-    static const char *const types[] = {"none",    "take in", "grow",
-                                        "replace", "leave",   "drop"};
+    static const char *const types[] = {"none",    "take in",  "grow",
+                                        "replace", "leave",    "drop",
+                                        "spread",  "make room"};
     struct voter_plan plan = voter_plan_next(&c->input);
     char got[200];
     int size = snprintf(got, sizeof(got), "%s", types[plan.type]);
@@ -300,6 +301,19 @@ static void a_member_that_has_left_is_not_waited_for(void **state)
     expect(&c, "drop 4 0: 1 2 3 /");
 }
 
+static void a_leaver_that_is_back_rejoins(void **state)
+{
+    struct cluster c;
+
+    (void)state;
+    given(&c, 3, 1, 0, 3);
+    c.input.keeps_spread = true;
+    c.members[3].has_left = true;
+    expect(&c, "make room 4 0: 1 2 3 /");
+    c.members[3].is_named = true;
+    expect(&c, "none");
+}
+
 /* Of eleven members only the spare one stays. */
 static void stopping_standbys_make_room_for_a_successor(void **state)
 {
@@ -484,6 +498,7 @@ int main(void)
         cmocka_unit_test(by_default_voters_become_fewer_only_for_the_majority),
         cmocka_unit_test(a_leaver_waits_for_a_successor_for_a_while),
         cmocka_unit_test(a_member_that_has_left_is_not_waited_for),
+        cmocka_unit_test(a_leaver_that_is_back_rejoins),
         cmocka_unit_test(stopping_standbys_make_room_for_a_successor),
         cmocka_unit_test(a_lost_learner_stays_while_a_state_names_it),
         cmocka_unit_test(the_standby_with_the_copy_gets_the_next_vote),
