@@ -64,7 +64,8 @@ int states_receive_batch(struct node *node, struct link *link,
     struct term_iterator items = term_elements(list);
 
     (void)shared;
-    while (term_next(&items)) {
+    /* An item may show that this member is outdated, which ends its links. */
+    while (link->member != NULL && term_next(&items)) {
         struct bytes message;
 
         if (items.index == BATCH_ITEMS_MAX ||

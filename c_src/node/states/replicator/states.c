@@ -17,6 +17,7 @@
 #include "node/spans/spans.h"
 #include "node/states/replicator/quorum.h"
 #include "node/states/shared/data.h"
+#include "registry/evicted.h"
 #include "registry/locks.h"
 #include "registry/lost_states.h"
 #include "registry/tables.h"
@@ -179,6 +180,23 @@ static void answer_overtaken(struct node *node, struct request *request)
                    request->api.has_seq ? "not_owner" : "timeout");
 }
 
+/* A cluster that is stopped for a final backup seals its states against late
+ * writes, but not evicted states. So no write is acknowledged for a sandbox
+ * that is evicted, or may have been (`is_marked`). */
+static bool may_miss_backup(const struct node *node, struct bytes id)
+{
+    const struct registry *registry = &node->machine.registry;
+    const struct sandbox *sandbox;
+
+    if (!mode_is_stopped(&node->machine)) {
+        return false;
+    }
+    sandbox = registry_sandbox(registry, id);
+    return sandbox != NULL
+               ? sandbox->status == SANDBOX_SLEEPING && sandbox->is_marked
+               : evicted_may_have(registry, id);
+}
+
 void states_completed(struct node *node, const struct state_completion *done)
 {
     struct request *request = requests_find(node, done->user);
@@ -208,6 +226,9 @@ void states_completed(struct node *node, const struct state_completion *done)
         answer_overtaken(node, request);
     } else if (done->rv != 0) {
         states_fail_write(node, request, done);
+    } else if (request->writes_state &&
+               may_miss_backup(node, request->api.id)) {
+        request_fail(node, request, ERR_TIMEOUT); /* its outcome is unknown */
     } else if (done->type == STATE_WRITE) {
         answer_written(node, request, done->version);
     } else if (chain_is(done->value)) {
@@ -310,11 +331,7 @@ void states_write(struct node *node, struct request *request,
     if (sandbox->is_lock && refuses_holder(node, request, sandbox)) {
         return;
     }
-    /* A cluster that is stopped for a final backup seals its states against
-     * late writes, but not evicted states. So writes are refused here for a
-     * sandbox that may have been evicted (`is_marked`). */
-    if (sandbox->status == SANDBOX_SLEEPING && sandbox->is_marked &&
-        mode_is_stopped(&node->machine)) {
+    if (may_miss_backup(node, api->id)) {
         results_put_stale_epoch(result_begin(node),
                                 node->machine.backups.since);
         request_finish(node, request);
