@@ -170,8 +170,9 @@ $B/sim/known_version.o: c_src/node/membership/versions.c $B/flags | deps-build
 	$(call compile,-DHAS_KNOWN_VERSION -include test/sim/cluster/system/known_version.h)
 CLUSTER_INPUTS := $(CLUSTER_OBJECTS) $(SMALL_LOG_OBJECTS) $B/sim/known_version.o \
     $(call objects,test/sim/linear.c test/lib/signals.c test/unit/node/terms.c)
-CLUSTER_WRAPS := $(foreach f,raft_new wal_open state_db_delete state_db_retire \
-    consensus_propose mem_alloc mem_alloc_array mem_realloc mem_copy mem_free,-Xlinker --wrap=$f)
+CLUSTER_WRAPS := $(foreach f,raft_new wal_open seal_window_size state_db_delete state_db_retire \
+    consensus_step_down consensus_transfer consensus_propose \
+    mem_alloc mem_alloc_array mem_realloc mem_copy mem_free,-Xlinker --wrap=$f)
 $B/sim/cluster: $(CLUSTER_INPUTS) $B/libquorate_shell.a $B/libquorate_core.a $B/link
 	@mkdir -p $(@D)
 	$(call link,$(UNIT_LDFLAGS) -z muldefs $(CLUSTER_WRAPS),-lcmocka)

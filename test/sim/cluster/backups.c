@@ -17,6 +17,7 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <string.h>
 
 enum {
     BYTES_MAX = 2 * 1024 * 1024,
@@ -84,9 +85,11 @@ static struct bytes finish_call(const char *function)
                              caller_got(caller, "{error,unsupported}"))) {
         backup.has_failed = true;
     }
-    /* Even a stopped cluster removes the ephemeral locks that expire. */
-    is_removed = caller_got(caller, "{error,not_found}") &&
-                 (!backup.is_final || world.shape.ephemeral > 0);
+    /* Even a stopped cluster removes ephemeral locks that expire, and sandboxes
+     * that end. The history shows if the backup lacks any other state. */
+    is_removed =
+        caller_got(caller, "{error,not_found}") &&
+        (!backup.is_final || strcmp(function, "backup_manager:export") == 0);
     if (backup.has_failed ? backup.is_final
                           : caller_got(caller, "{error,") && !is_removed) {
         world_fail("backup", "%s answers %s", function, caller->text.data);

@@ -3,6 +3,8 @@
 #include "base/ensure.h"
 #include "node/internal.h"
 #include "node/membership/membership.h"
+#include "node/workers/agents.h"
+#include "sim/cluster/oracle/oracle.h"
 #include "sim/cluster/system/system.h"
 
 enum { AWAITED_MAX = 4, AWAIT_MS = 8000, CALLS_MAX = 12, LEASE_MS = 3000 };
@@ -98,6 +100,7 @@ static void freeze(struct host *member, uint32_t ms)
 {
     member->frozen_until_ms = world.now_ms + ms;
     member->thawed_ms = member->frozen_until_ms;
+    delays_excuse(ms);
 }
 
 /* The member has read its clock for a turn, but not yet its input. */
@@ -208,6 +211,16 @@ static void isolate_worker(struct host *member, uint32_t ms)
     }
 }
 
+/* Each direction between the member and a worker returns at its own time. */
+static void clog_workers(struct host *member, uint32_t ms)
+{
+    FOREACH_WORKER_HOST(worker)
+    {
+        net_stall(member, worker, choose(2 * ms));
+        net_stall(worker, member, choose(2 * ms));
+    }
+}
+
 /* --- The network ---------------------------------------------------------- */
 
 static struct host *any_peer(void)
@@ -308,6 +321,22 @@ static struct host *find_successor(const struct node *leader)
     return now->learner_count > 0 ? members_host_of(now->learners[0]) : NULL;
 }
 
+static bool is_attach_pending(void)
+{
+    FOREACH_MEMBER_HOST (host) {
+        const struct agent *agent;
+        size_t position = 0;
+
+        while (host->node != NULL &&
+               (agent = agents_next(host->node, &position)) != NULL) {
+            if (agent->lease == 0) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
 static bool is_moment(enum moment moment)
 {
     const struct host *leader = members_leader();
@@ -328,6 +357,8 @@ static bool is_moment(enum moment moment)
         return find_newest() != NULL &&
                find_newest()->start_ms + 1000 > world.now_ms &&
                find_newest()->node->is_ready;
+    case MOMENT_ATTACH:
+        return is_attach_pending();
     case MOMENTS:
         break;
     }

@@ -136,6 +136,7 @@ static void start(struct host *host)
     int rv;
 
     trace("%s starts", host->name);
+    delays_excuse(0);
     configure(host);
     buf_init(&error, SETTINGS_ERROR_SIZE_MAX);
     rv = settings_check(&host->settings, &error);
@@ -182,6 +183,7 @@ static void end(struct host *host)
     tally(has_crashed ? TALLY_OF_CRASHES
           : rejoins   ? TALLY_OF_REJOINS
                       : TALLY_OF_EXITS);
+    delays_excuse(0);
     close_member(host);
     host->start_ms = world.now_ms + (rejoins ? 0 : host->pause_ms);
 }

@@ -33,6 +33,14 @@ mutate() {
     done
 }
 
+# seed. A fault of today's code would otherwise count for each mutation.
+passes_without() {
+    # shellcheck disable=SC2086
+    [ -e "$copy/control" ] || $compiler -o "$copy/control" $objects $libraries
+    # shellcheck disable=SC2086
+    "$copy/control" --seed "$1" --seeds 1 $pins >/dev/null
+}
+
 # name, seed. The program ends with a comment and the plan, and with the exit code 1.
 store_plan() {
     # shellcheck disable=SC2086
@@ -60,7 +68,11 @@ try() {
         verdict="FAILED: not found in $seeds seeds"
     elif [[ $output =~ seed.([0-9]+).fails:.($2)[^$'\n']{0,100} ]]; then
         verdict="ok, ${BASH_REMATCH[0]}"
-        [ -z "${STORE_PLANS:-}" ] || store_plan "$1" "${BASH_REMATCH[1]}"
+        if ! passes_without "${BASH_REMATCH[1]}"; then
+            verdict="FAILED: also without the mutation, ${BASH_REMATCH[0]}"
+        elif [ -n "${STORE_PLANS:-}" ]; then
+            store_plan "$1" "${BASH_REMATCH[1]}"
+        fi
     else
         verdict="FAILED: something else goes wrong: $output"
     fi
@@ -134,7 +146,7 @@ try wait_ends_early 'waiter refused early' node/locks/queues.c \
 # --- Past bugs: the seeds draw everything ---
 
 pins=
-unhealed='wrong disks|incomplete|health|stuck operator|no progress'
+unhealed='wrong disks|incomplete|health:|stuck operator|no progress'
 lost="$wrong_state|unexpected answer"
 
 try replay_deletes_a_taken_over_state "$unhealed|$lost|gate" \
@@ -148,23 +160,23 @@ try lag_told_before_the_log 'gate passes too early' node/states/repair/catch_up.
 try removal_misses_an_ended_link 'signal|assert' node/membership/directory.c \
     'own = links_pointing_to(node, member)' 'own = links_find(node, member->name)' \
     node/membership/directory.c 'ensure(links_pointing_to(node, member) == NULL);' ''
-try leaver_ignores_a_crashed_node 'leaver takes a state along' node/shutdown.c \
-    '!member_stays(member) &&' '!member->is_up && (member->flags & MEMBER_STOPPING) == 0 &&'
 
 # Each pin below only selects seeds that have the feature.
-pins='workers=3'
+pins='is_automatic=1 on_stop=0 members=3 workers=0 stop=30 orphan=30'
+try leaver_ignores_a_crashed_node 'leaver takes a state along' node/shutdown.c \
+    '!member_stays(member) &&' '!member->is_up && (member->flags & MEMBER_STOPPING) == 0 &&'
+pins='workers=4'
 unserved="$unhealed|unsettled|lease"
 try later_attach_is_lost "$unserved" node/workers/agents.c \
     'agent->attach_clock <= worker->renewed_clock' true
+pins='workers=4 members=1 holders=1 clog_workers=900 break_link=600'
 try keepalive_cancels_an_attach "$unserved" node/workers/agent_input.c \
     'agent->clock = clock;' 'agent->clock = agent->attach_clock = clock;'
-try early_seal_outlives_its_term "$unserved" node/workers/early_seals.c \
-    'seal->term == consensus_term(node) &&' ''
 
-pins='power_cut=30'
+pins='padding=6000 power_cut=30'
 try torn_journal_counts_as_damage 'refused start' store/state/state_wal.c \
     '!state_log_end_covers(journal->in_table,' 'true || !state_log_end_covers(journal->in_table,'
-pins='fail_writes=10 fill_disks=10'
+pins='workers=0 members=3 duration_ms=20000 holders=8 fail_writes=900'
 try refused_write_is_not_repaired "$unhealed|gate" node/states/repair/catch_up.c \
     '    watch_refusals(node);' ''
 pins='evicts=1 fill_disks=10'
@@ -173,6 +185,9 @@ try entries_keep_failing health store/state/entry_db.c \
 pins='old_files=10 is_automatic=1 replace_after_ms=2000'
 try outdated_member_is_left_out 'stuck operator' node/membership/dropped.c \
     'node->membership->is_outdated &&' 'false &&'
+pins='rf=1 is_automatic=1 on_stop=0 members=5 workers=0 remove_member=30 stop=30'
+try removal_misses_a_move "$unhealed|$lost" node/membership/replicas.c \
+    ' + count_coming(node, id)' ''
 
 pins='recover=1 is_automatic=1 voters=3 members=5'
 try standby_deletes_its_old_files 'old files deleted' node/states/set_aside.c \

@@ -26,8 +26,8 @@ static const struct field {
 static const char *const kinds[] = {FAULT_TABLE(NAME) TASK_TABLE(NAME) NULL};
 static const uint32_t usual_weights[] = {FAULT_TABLE(WEIGHT)
                                              TASK_TABLE(WEIGHT)};
-static const char *const moments[] = {"now",      "takeover", "move", "joint",
-                                      "handover", "catch_up", NULL};
+static const char *const moments[] = {"now",      "takeover", "move",   "joint",
+                                      "handover", "catch_up", "attach", NULL};
 static const char *const targets[] = {"any",       "leader", "leaver",
                                       "successor", "newest", NULL};
 

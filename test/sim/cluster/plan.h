@@ -34,14 +34,16 @@
     X(latency_ms, "1 2 4 8 16")                                               \
     X(disk_ms, "1 2 2 6")                                                     \
     X(ids, "3 12 24 24")                                                      \
-    X(rf, "0 0 0 0 0 5 5 2 1")    /* 0: the default */                        \
-    X(padding, "0 0 0 600 70000") /* bytes, of one state in ten */            \
+    X(rf, "0 0 0 0 0 5 5 2 1")         /* 0: the default */                   \
+    X(padding, "0 0 0 600 6000 70000") /* bytes, of some states */            \
     X(workers, "0 0 2 3 3 4")                                                 \
     X(sandboxes, "7 7 12")                                                    \
     X(is_embedded, "0 1") /* each worker beside a member */                   \
     X(is_tight, "0 0 1")  /* workers have few places */                       \
     X(mishaps, "0 2 10")  /* percent of their starts and moves */             \
     X(deploys, "0 0 1 2") /* 2: each release has a new schema */              \
+    X(seal_window,                                                            \
+      "0 0 0 1 2") /* seals at a time; 0: as the product decides */           \
     X(quarantines, "0 0 1")                                                   \
     X(upgrades, "0 0 0 1") /* from the previous cluster version */            \
     X(holders, "1 2 3 4 8")                                                   \
@@ -87,7 +89,8 @@ struct shape {
     X(crash_worker, 6)   \
     X(stop_worker, 8)    \
     X(freeze_worker, 6)  \
-    X(isolate_worker, 8)
+    X(isolate_worker, 8) \
+    X(clog_workers, 4)
 #define TASK_TABLE(X)                                          \
     X(add_member, 2)                                           \
     X(remove_member, 2)                                        \
@@ -121,6 +124,7 @@ enum moment {
     MOMENT_JOINT,    /* membership */
     MOMENT_HANDOVER, /* a leaver is still needed */
     MOMENT_CATCH_UP, /* a member has just started */
+    MOMENT_ATTACH,   /* a member has proposed a worker's lease */
     MOMENTS
 };
 

@@ -69,7 +69,7 @@ static void open_worker(struct host *host)
     if (worker != NULL && worker->standing != WORKER_OPEN) {
         ask("quorate:uncordon", "[%s]", host->name);
     } else if (worker_release_number(host) != worker_wanted_release(host) ||
-               has_missed_recovery(host)) {
+               has_missed_recovery(host) || worker_is_stranded(host)) {
         worker_sigterm(host, 0);
     }
 }

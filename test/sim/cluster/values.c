@@ -6,6 +6,7 @@
 #include "etf/term.h"
 #include "io/sys.h"
 #include "state/chain.h"
+#include "store/state/state_values.h"
 
 #include <inttypes.h>
 #include <string.h>
@@ -13,7 +14,7 @@
 enum {
     EXTERNAL_VERSION = 131,
     CONTENT_SIZE_MAX = 1024 * 1024,
-    PADDED_EVERY = 10,
+    LARGE_EVERY = 10, /* states, since large ones cost time */
     EXTRA_TIMERS = 1,
     EXTRA_RELEASE = 3,
     EXTRA_SIZE = 12,
@@ -76,7 +77,9 @@ uint32_t values_schema(uint32_t release)
 
 void values_put(struct buf *out, uint64_t number)
 {
-    const size_t size = number % PADDED_EVERY == 1 ? world.shape.padding : 0;
+    const uint64_t every =
+        world.shape.padding < STATE_PLACED_MIN ? 2 : LARGE_EVERY;
+    const size_t size = number % every == 1 ? world.shape.padding : 0;
 
     if (size == 0) {
         etf_put_u64(out, number);

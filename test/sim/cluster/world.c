@@ -11,7 +11,7 @@
 #include <stdarg.h>
 #include <unistd.h>
 
-enum { TERM_SHOWN_MAX = 300 };
+enum { TERM_SHOWN_MAX = 300, CHECK_MS = 20 };
 
 struct world world;
 
@@ -137,6 +137,9 @@ void world_tick(void)
         workers_step();
     }
     callers_step();
+    if (world.formed_ms != 0 && world.now_ms % CHECK_MS == 0) {
+        delays_check();
+    }
 }
 
 void world_pass(uint64_t ms)

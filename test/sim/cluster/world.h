@@ -293,6 +293,11 @@ void worker_repair(struct host *host);
 /* Returns how often it has started; 0: it doesn't run. */
 uint32_t worker_run(const struct host *host);
 uint64_t worker_cluster(const struct host *host); /* 0: it knows none */
+/* Returns whether all members that it knows have left. */
+bool worker_is_stranded(const struct host *host);
+/* Returns the member of its lease if that has not renewed it for so long, or
+ * NULL. */
+const struct host *worker_silent_member(const struct host *host, uint64_t ms);
 uint32_t worker_release_number(const struct host *host);
 /* Returns the release that it would start with now. */
 uint32_t worker_wanted_release(const struct host *host);

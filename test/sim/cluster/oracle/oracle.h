@@ -6,6 +6,7 @@
  *   promises.c   the times that holders of locks were promised
  *   turns.c      the order in which waiters get a lock
  *   owners.c     the sandboxes that workers run
+ *   delays.c     the renewals of leases between the faults
  *   history.c    the states that callers have seen
  *   replicas.c   the states that the disks have
  *   healing.c    what must be repaired after the faults */
@@ -69,6 +70,12 @@ void owners_add_copy(uint64_t copy, uint64_t number);
 void owners_check_copy(uint64_t copy, uint64_t number);
 /* Returns where the log and the workers differ or aren't done, or NULL. */
 const char *owners_find_open_work(const struct node *node);
+
+/* --- delays.c ------------------------------------------------------------- */
+
+/* A fault is in effect from now on, for so long. */
+void delays_excuse(uint64_t ms);
+void delays_check(void);
 
 /* --- history.c ------------------------------------------------------------ */
 

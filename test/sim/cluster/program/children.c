@@ -13,7 +13,10 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-enum { CPU_MAX_S = 120 /* a run that takes longer is in an endless loop */ };
+enum {
+    CPU_MAX_S = 120,  /* a run that takes longer is in an endless loop ... */
+    WALL_MAX_S = 900, /* ... or waits for ever */
+};
 
 static struct child {
     pid_t pid; /* 0: the place is free */
@@ -73,6 +76,7 @@ static void run_child(const struct child *child, const struct plan *plan,
                                  .rlim_max = CPU_MAX_S + 1};
 
     (void)setrlimit(RLIMIT_CPU, &limit); /* there may be a lower one */
+    (void)alarm(WALL_MAX_S);
     ensure(chdir(child->dir) == 0);
     shuffle_heap();
     run_plan(plan, shown, child->outcome);

@@ -6,6 +6,7 @@
  */
 #include "base/ensure.h"
 #include "base/numbers.h"
+#include "sim/cluster/oracle/oracle.h"
 #include "sim/cluster/system/disk.h"
 #include "store/disk_calls.h"
 
@@ -54,6 +55,7 @@ void disk_slow_down(struct disk *disk, uint32_t for_ms, uint32_t latency_ms)
 {
     disk->slow_until_ms = world.now_ms + for_ms;
     disk->slow_ms = latency_ms;
+    delays_excuse(for_ms + latency_ms);
 }
 
 void disk_repair(struct disk *disk)

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Disks that are full, or whose writes or flushes fail. On a full disk no file
  * can grow. */
+#include "sim/cluster/oracle/oracle.h"
 #include "sim/cluster/system/disk.h"
 
 #include <errno.h>
@@ -10,6 +11,7 @@ enum { FAILING_PERCENT = 30 };
 void disk_fill(struct disk *disk, uint32_t for_ms)
 {
     disk->full_until_ms = world.now_ms + for_ms;
+    delays_excuse(for_ms);
     world.has_disk_faults = true;
 }
 
@@ -17,6 +19,7 @@ void disk_fail(struct disk *disk, uint32_t for_ms, enum disk_failure failure)
 {
     disk->failing_until_ms = world.now_ms + for_ms;
     disk->failure = failure;
+    delays_excuse(for_ms);
     world.has_disk_faults = true;
 }
 

@@ -10,6 +10,7 @@
 #include "dist/batch.h"
 #include "dist/frame.h"
 #include "io/peers.h"
+#include "sim/cluster/oracle/oracle.h"
 #include "sim/cluster/system/system.h"
 
 #include <stdlib.h>
@@ -100,6 +101,7 @@ void net_stall(const struct host *from, struct host *to, uint32_t ms)
 {
     route_of(from, to)->stalled_until_ms = world.now_ms + ms;
     host_wake(to, world.now_ms + ms);
+    delays_excuse(ms);
 }
 
 void net_repair(void)
@@ -171,6 +173,7 @@ void net_break(struct host *a, struct host *b)
 {
     if (a->peers != NULL && find_peer(a->peers, b) != NULL) {
         break_link(find_peer(a->peers, b));
+        delays_excuse(0);
     }
 }
 

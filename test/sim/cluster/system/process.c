@@ -9,6 +9,7 @@
 #include "raft/raft.h"
 #include "sim/cluster/oracle/oracle.h"
 #include "sim/cluster/system/system.h"
+#include "state/seal_window.h"
 #include "store/state/state_db.h"
 #include "store/wal/wal.h"
 
@@ -161,6 +162,28 @@ WRAP(int, wal_open, const struct wal_config *config,
 
     small.segment_size = world.shape.segment_size;
     return __real_wal_open(&small, ret_recovery, error, ret_wal);
+}
+
+WRAP(uint64_t, seal_window_size, const struct seal_window *window,
+     uint64_t now_ms)
+{
+    return world.shape.seal_window != 0
+               ? world.shape.seal_window
+               : __real_seal_window_size(window, now_ms);
+}
+
+/* --- Handovers: a leader accepts nothing while it waits for its successor - */
+
+WRAP(void, consensus_step_down, struct node *node)
+{
+    delays_excuse(2 * (uint64_t)world.shape.election_ms);
+    __real_consensus_step_down(node);
+}
+
+WRAP(int, consensus_transfer, struct node *node, uint64_t member_id)
+{
+    delays_excuse(2 * (uint64_t)world.shape.election_ms);
+    return __real_consensus_transfer(node, member_id);
 }
 
 /* --- Deletions, for the trace --------------------------------------------- */

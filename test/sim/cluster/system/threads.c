@@ -29,6 +29,7 @@ static struct thread threads[THREADS_MAX];
 static size_t used_count;
 static struct thread *running;
 static ucontext_t main_context;
+static size_t held_count; /* of read-write locks */
 
 static void enter(void)
 {
@@ -66,7 +67,7 @@ int thread_start(pthread_t *ret_thread, void *(*run)(void *), void *arg)
 
 static void resume(struct thread *thread)
 {
-    ensure(running == NULL);
+    ensure(running == NULL && held_count == 0);
     running = thread;
     ensure(swapcontext(&main_context, &thread->context) == 0);
     running = NULL;
@@ -88,7 +89,7 @@ bool thread_wait_until(pthread_cond_t *cond, pthread_mutex_t *mutex,
 
 void threads_sleep_until(uint64_t until_ms)
 {
-    if (running != NULL && until_ms > world.now_ms) {
+    if (running != NULL && held_count == 0 && until_ms > world.now_ms) {
         running->awaited = NULL;
         running->due_ms = until_ms;
         ensure(swapcontext(&running->context, &main_context) == 0);
@@ -109,6 +110,33 @@ int pthread_cond_signal(pthread_cond_t *cond)
             host_wake(threads[i].host, threads[i].due_ms);
         }
     }
+    return 0;
+}
+
+/* A thread doesn't sleep with a read-write lock, since the loop couldn't wait
+ * for it. So these locks are never contended either. */
+int pthread_rwlock_wrlock(pthread_rwlock_t *lock)
+{
+    (void)lock;
+    held_count++;
+    return 0;
+}
+
+int pthread_rwlock_trywrlock(pthread_rwlock_t *lock)
+{
+    return pthread_rwlock_wrlock(lock);
+}
+
+int pthread_rwlock_rdlock(pthread_rwlock_t *lock)
+{
+    return pthread_rwlock_wrlock(lock);
+}
+
+int pthread_rwlock_unlock(pthread_rwlock_t *lock)
+{
+    (void)lock;
+    ensure(held_count > 0);
+    held_count--;
     return 0;
 }
 

@@ -386,6 +386,29 @@ uint64_t worker_cluster(const struct host *host)
     return host->peers != NULL ? agent_of(host)->lease.cluster : 0;
 }
 
+bool worker_is_stranded(const struct host *host)
+{
+    const struct names *known = &agent_of(host)->lease.members;
+
+    for (size_t i = 0; i < known->count; i++) {
+        if (world.hosts[known->at[i] - 1].is_in_service) {
+            return false;
+        }
+    }
+    return host->peers != NULL;
+}
+
+const struct host *worker_silent_member(const struct host *host, uint64_t ms)
+{
+    const struct lease *lease = &agent_of(host)->lease;
+
+    if (host->peers == NULL || lease->phase != LEASE_ATTACHED ||
+        host_clock_ms(host) < lease->heard + ms) {
+        return NULL;
+    }
+    return &world.hosts[lease->member - 1];
+}
+
 uint32_t worker_release_number(const struct host *host)
 {
     return agent_of(host)->release;
