@@ -220,9 +220,11 @@ not_cured(#{after_start := _}) -> "It uses after_start, but Quorate hasn't seen 
 not_cured(_) -> [].
 
 change(unsaved_cast, _) ->
-    "Use a call, whose reply waits for the save. But two trees that call each other wait until a "
-    "timeout. So a cast is right if this server calls its sender, or if it reloads the change "
-    "from a database after each start.";
+    ["Use a call, whose reply waits for the save. But two trees that call each other wait until a "
+     "timeout. So if this server calls its sender, it needs the cast, which can still be lost. To "
+     "make up for that, call ", after_start, " in init. In ", on_started, ", get the current state "
+     "from the sender or a database, and ignore later casts that this state already includes. The "
+     "cast is then harmless."];
 change(missed_broadcast, _) ->
     ["If it needs each message, have the sender address it by its name instead, since such a "
      "message waits for it. Or call ", after_start, " in init, and read the current value in ",

@@ -43,7 +43,8 @@ casts(Config) -> on_node(Config, fun() ->
     timer:sleep(2100), % beyond the marks of a start
     ok = quorate:cast(tree, fun add/1),
     ?assertEqual(4, ct_trees:state([])),
-    says(unsaved_cast, ["handle_cast", "Use a call", "calls its sender"]),
+    says(unsaved_cast, ["handle_cast", "Use a call", "calls its sender", "can still be lost",
+                        "after_start"]),
     start([named(a, 0), named(b, 0)]),
     ok = ct_trees:call(a, fun(State) -> gen_server:cast(b, fun add/1), State end),
     ?assertEqual({1, []}, {ct_trees:state(b), reasons()})
