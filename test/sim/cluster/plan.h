@@ -31,6 +31,7 @@
     X(trailing_entries, "1 16 0")                                             \
     X(chunk_size, "256 4096 0") /* of snapshots */                            \
     X(segment_size, "16384 65536")                                            \
+    X(has_small_map, "0 0 0 0 1") /* of the state store */                    \
     X(latency_ms, "1 2 4 8 16")                                               \
     X(disk_ms, "1 2 2 6")                                                     \
     X(ids, "3 12 24 24")                                                      \

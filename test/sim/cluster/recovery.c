@@ -78,6 +78,10 @@ static bool plan(struct survivors *survivors)
     bool has_quorum;
 
     open_dirs(survivors);
+    /* The command has flushed each directory, but only one disk has seen it. */
+    for (size_t i = 0; i < survivors->count; i++) {
+        disk_take_as_flushed(survivors->hosts[i]->disk);
+    }
     has_quorum = recover_has_quorum(&recover);
     newest = survivors->hosts[recover.newest];
     survivors->hosts[recover.newest] = survivors->hosts[0];
