@@ -52,7 +52,7 @@ ERL_ROOT ?= $(eval ERL_ROOT := $$(or $$(shell erl -noshell -eval \
     'io:put_chars(code:root_dir()), halt().' 2>/dev/null),/usr/lib/erlang))$(ERL_ROOT)
 SAN ?= 0
 LTO ?= yes
-# plain, dependency (packaging/build.sh), san, fuzz (clang), analyzer: each has its own objects.
+# plain, dependency (packaging/build.sh), san, fuzz (clang), analyzer, coverage: each has its objects.
 MODE ?= $(if $(filter 1,$(SAN)),san,plain)
 B := $(BUILD)/$(MODE)
 ifeq ($(origin CC),default)
@@ -124,6 +124,7 @@ $(call objects,$(call sources,$(filter cli% node%,$(ALL_FOLDERS)))): \
 endif
 # The analyzer is for C at -O1; more inlining hides from it what it looks for.
 OPTIMIZE_analyzer := -O1 -fanalyzer
+OPTIMIZE_coverage := $(DEBUG_INFO) -O0 --coverage -Wno-maybe-uninitialized
 OPTIMIZE_fuzz := $(SANITIZE) -fsanitize=fuzzer-no-link,address,undefined
 ifeq ($(MODE),fuzz)
 # clang knows fewer warnings, and means other things by some of them.

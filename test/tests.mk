@@ -180,7 +180,7 @@ $B/sim/cluster: $(CLUSTER_INPUTS) $B/libquorate_shell.a $B/libquorate_core.a $B/
 link_mutant = '$(CC) $(CPPFLAGS) $(CFLAGS) -fno-lto $(LDFLAGS) $(UNIT_LDFLAGS) -z muldefs $1' \
     '$B/libquorate_shell.a $B/libquorate_core.a $(LLHTTP_ARCHIVE) $(LDLIBS) $2'
 
-.PHONY: sim-cluster cluster-program cluster-mutations locks-chaos-mutations
+.PHONY: sim-cluster cluster-program cluster-coverage cluster-mutations locks-chaos-mutations
 .PHONY: sim-eviction eviction-program eviction-mutations raft-mutations
 .PHONY: sim sim-mutations erl-mutations unit-mutations deploy-mutations chaos-mutations
 sim: $B/sim/sim
@@ -198,6 +198,10 @@ sim-cluster: $B/sim/cluster
 	$(Q)test/sim/cluster/doubles.sh '$B'
 	$(Q)$B/sim/cluster $(if $(SEED),--seed '$(SEED)') $(if $(JOBS),--jobs '$(JOBS)') \
 	    $(if $(PLAN),--plan '$(PLAN)',$(or $(strip $(cluster_batch)),--shrink 600)) $(PIN)
+cluster-coverage:
+	$(Q)$(MAKE) MODE=coverage cluster-program
+	$(Q)test/sim/cluster/coverage.sh '$(BUILD)/coverage' \
+	    '$(if $(filter file,$(origin SEEDS)),200,$(SEEDS))'
 cluster-mutations: $B/sim/cluster
 	$(Q)test/sim/cluster/mutations.sh \
 	    $(call link_mutant,$(SMALL_LOG) $(CLUSTER_WRAPS),-lcmocka) '$(CLUSTER_INPUTS)'

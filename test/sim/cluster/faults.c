@@ -93,6 +93,9 @@ static void orphan(struct host *member, uint32_t ms)
     if (!world.is_fragile) {
         member->pause_ms = ms;
         supervisor_input(member->node, bytes_of(NULL, 0));
+        if (member_leaves(member->node->self)) {
+            oracle_stopped(member); /* with `on_stop = leave` */
+        }
     }
 }
 

@@ -292,6 +292,11 @@ static const char *find_removed(struct view *view, const struct node *node,
         const struct bytes key = bytes_of_string(id_name(id));
         struct replica_set set;
 
+        /* The same exception: "or the id is in use again". */
+        if (oracle_has_installed(host) && find_set(node, id, &set) &&
+            !replica_set_has(&set, host->member_id)) {
+            continue;
+        }
         if (stored->number != 0 &&
             (find_set(node, id, &set)
                  ? stored->record.stamp.version.epoch < set.created_epoch
