@@ -268,7 +268,10 @@ on({probe, #{incarnation := I, member := Member}}, _,
     Others = [Attach || {_, Asked} = Attach <- Pending, Asked =/= Member],
     {[{left, Member, I}], Lease#lease{pending = Others}};
 on({probe, #{incarnation := I, member := Member}}, _, #lease{incarnation = I} = Lease) ->
-    {[{left, Member, I} || Member =/= Lease#lease.home], Lease};
+    case Lease#lease.home of
+        Member -> {[], Lease};
+        _ -> {[{left, Member, I}], Lease}
+    end;
 on({probe, #{incarnation := Old, member := Member}}, _, Lease) ->
     {[{detach, Member, Old}], Lease};
 on({refused, Reason}, Now, #lease{phase = attaching} = Lease) ->
