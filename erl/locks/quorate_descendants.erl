@@ -61,8 +61,10 @@ walk([Pid | Rest], Unlinked, Found, Exited) ->
         Children -> walk(Children ++ Next, Unlinked, Found#{Pid => true}, Exited)
     end.
 
+%% Waiting for the suspension would wait for the end of a dirty NIF, such as the read of a file. The
+%% process gets this signal before the request for its links.
 suspend(Pid) ->
-    try erlang:suspend_process(Pid) of
+    try erlang:suspend_process(Pid, [asynchronous]) of
         _ -> ok
     catch
         error:_ -> ok % it has exited

@@ -85,8 +85,10 @@ kill_tree(Root) ->
     Monitors = [{monitor(process, Pid), exit(Pid, kill)} || Pid <- suspend_tree(Root)],
     [receive {'DOWN', Monitor, _, _, _} -> ok end || {Monitor, _} <- Monitors].
 
+%% Without `asynchronous', a process in a long native call would delay all kills.
 suspend_tree(Pid) ->
-    Candidates = try erlang:suspend_process(Pid), element(2, process_info(Pid, links))
+    Candidates = try erlang:suspend_process(Pid, [asynchronous]),
+                     element(2, process_info(Pid, links))
                  catch error:_ -> processes()  % it has exited
                  end,
     [Pid | [Below || Child <- Candidates, is_pid(Child), node(Child) =:= node(),

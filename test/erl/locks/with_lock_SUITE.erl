@@ -21,8 +21,8 @@ groups() ->
 common() ->
     [it_leaves_nothing, callers_take_turns, exceptions_reach_the_caller, descendants_end_first,
      a_crash_leaves_no_descendant, the_exit_of_the_caller_releases, a_sandbox_that_stops_releases,
-     a_lost_lock_ends_the_function, it_has_a_state, nested_calls, refusals, plain_calls,
-     a_node_that_stops_releases].
+     a_lost_lock_ends_the_function, a_native_call_delays_no_kill, it_has_a_state, nested_calls,
+     refusals, plain_calls, a_node_that_stops_releases].
 
 init_per_group(local, Config) ->
     Context = quorate_ct:start(with_lock_local),
@@ -152,6 +152,23 @@ a_lost_lock_ends_the_function(Config) -> on_node(Config, fun() ->
         stubborn()
     end, #{ttl => 4000})),
     ?assertEqual([], alive(receive {tree, Tree} -> Tree end))
+end).
+
+%% As in a read from a hanging disk. Such a process can't be suspended until its call returns.
+a_native_call_delays_no_kill(Config) -> on_node(Config, fun() ->
+    Id = ?FUNCTION_NAME,
+    Test = self(),
+    Block = fun() ->
+        Test ! {tree, [self() | stubborn_tree()]},
+        erts_debug:dirty_io(wait, 3600000)
+    end,
+    spawn_link(fun() -> Test ! {answer, quorate:with_lock(Id, Block, #{ttl => 4000})} end),
+    [Runner | _] = Tree = receive {tree, Pids} -> Pids end,
+    ?awaitMatch({_, {erts_debug, dirty_io, 2}}, process_info(Runner, current_function)),
+    {ok, #{epoch := Epoch}} = quorate:lock_info(Id),
+    ok = quorate:release_lock(Id, Epoch),
+    ?awaitMatch([], alive(Tree)),
+    ?assertEqual({error, {lock_lost, expired}}, receive {answer, Answer} -> Answer end)
 end).
 
 it_has_a_state(Config) -> on_node(Config, fun() ->

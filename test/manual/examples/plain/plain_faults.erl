@@ -82,6 +82,7 @@ cut_off_holder(#run{active = Active, context = #{cookie := Cookie}} = Run) ->
     Service = service(Active),
     Supervisor = erpc:call(Active, plain_services, start, [?MEMBERS, ?SERVICES]),
     await_workers(Active, ?SERVICES),
+    hd(erpc:call(Active, plain_services, workers, [])) ! block,
     set_cookie(Active, wrong),
     _ = [erpc:call(Active, erlang, disconnect_node, [Member]) || Member <- ?MEMBERS],
     await("the standby to start", fun() -> is_pid(service(standby(Run))) end),

@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% More holders under one supervisor than its restart limit allows. Each service is a supervisor,
-%% whose worker ignores all exit signals that it can.
+%% whose worker ignores all exit signals that it can. After `block' it hangs in a native call.
 -module(plain_services).
 -behaviour(supervisor).
 
@@ -24,7 +24,7 @@ start_worker() ->
     {ok, spawn_link(fun() ->
         process_flag(trap_exit, true),
         ok = pg:join(?MODULE, workers, self()),
-        timer:sleep(infinity)
+        receive block -> erts_debug:dirty_io(wait, 3600000) end
     end)}.
 
 -spec init(service | {[node()], pos_integer()}) ->
