@@ -73,8 +73,11 @@ ask(Request, Observer) ->
 patterns() ->
     _ = code:ensure_modules_loaded([quorate_tree_local_keys, 'Elixir.Registry', ?QUERY_MODULE]),
     Caller = [{'_', [], [{message, {caller}}]}],
-    for([{erlang, monotonic_time}, {erlang, is_process_alive} | ?SETTINGS ++ ?STARTS ++ ?LOOKUPS],
+    %% The guard of `with_lock' ends with that call, so there is nothing to carry.
+    SkipGuard = {[quorate_lock_sup, '_'], [], [{message, false}]},
+    for([{erlang, monotonic_time}, {erlang, is_process_alive} | ?SETTINGS ++ ?LOOKUPS],
         quorate_tree_trace:arguments())
+        ++ for(?STARTS, [SkipGuard | quorate_tree_trace:arguments()])
         ++ for([{quorate_tree_local_keys, holder}], [{[{key, '_', '_'}], [], []}])
         ++ quorate_tree_trace:reporters()
         ++ quorate_tree_trace:queries()

@@ -386,6 +386,7 @@ hints_of_check(Config) -> on_node(Config, fun() ->
              {[sends_before_restore], [{cast, member(), connected}], []},
              {[outside_child], [{apply, supervisor, start_child, [Outside, child({c})]}], []},
              {[outside_child], [], [{apply, supervisor, start_child, [Outside, child({b})]}]},
+             {[], [], [{apply, quorate, with_lock, [lock, fun erlang:self/0]}]},
              {[], [], [{apply, logger, error, ["libraries ask whether their processes live"]}]},
              {[process_alive], [], [{apply, erlang, is_process_alive, [self()]}]}]]
 end).
