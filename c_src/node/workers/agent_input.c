@@ -169,7 +169,7 @@ static void receive_report(struct node *node, const struct link *link,
     } else {
         command.report.reason = term;
         if (command.epoch == sandbox->epoch) {
-            orders_await_end(node, sandbox);
+            orders_await_report(node, sandbox);
         }
     }
     consensus_submit(node, &command);

@@ -271,9 +271,9 @@ bool orders_has_to_yield(const struct node *node,
                          const struct sandbox *sandbox);
 void orders_confirm(struct node *node, struct sandbox *sandbox);
 
-/* The owner has reported an end, which may have had no order. Asks it again
- * until the log has that end. */
-void orders_await_end(struct node *node, struct sandbox *sandbox);
+/* The owner has reported a start or an end, for which this member may have no
+ * open order. Asks it again until the log has that report. */
+void orders_await_report(struct node *node, struct sandbox *sandbox);
 /* Sends the start order with the recovered state, if it is still needed. */
 void orders_recovered(struct node *node, const struct sandbox *sandbox,
                       const struct state_completion *recovered);

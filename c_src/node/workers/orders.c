@@ -408,7 +408,7 @@ void orders_confirm(struct node *node, struct sandbox *sandbox)
     send_plain(node, agent, "confirm", sandbox);
 }
 
-void orders_await_end(struct node *node, struct sandbox *sandbox)
+void orders_await_report(struct node *node, struct sandbox *sandbox)
 {
     struct sandbox_local *local = sandbox_local(sandbox);
 

@@ -61,6 +61,7 @@ static int compare_running(struct node *node, const struct agent *agent,
         (sandbox->status == SANDBOX_RUNNING &&
          !bytes_equal(sandbox->pid, started.report.pid))) {
         consensus_submit(node, &started);
+        orders_await_report(node, sandbox);
     }
     return 0;
 }

@@ -271,7 +271,7 @@ static void a_lost_end_is_asked_for_again(void **state)
     await(f, remote_count(worker, "start") == 1);
     assert_null(strstr(remote_heard(worker, "start"), "may_sleep"));
     tell_started(worker, "a", last_epoch(worker));
-    orders_await_end(f->node, find(f, "a"));
+    orders_await_report(f->node, find(f, "a"));
     await(f, find(f, "a")->status == SANDBOX_RUNNING);
     f->node->now_ms += AGAIN_MS;
     orders_tick(f->node);
