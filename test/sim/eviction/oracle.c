@@ -132,6 +132,25 @@ void oracle_arrived(size_t id, const struct command *command)
     fact->evicted = 0;
 }
 
+/* guarantees.md: "The files of evicted sandboxes go back during another fault
+ * or race". All files have gone back, a holder has taken a later write, and the
+ * reader has not applied the doubt yet. */
+static bool precedes_doubt(const struct host *reader, const struct fact *fact)
+{
+    const struct evicted *now = world.committed.machine.registry.evicted;
+    bool has_later_write = false;
+
+    for (size_t i = 0; i < HOSTS; i++) {
+        const struct entry_head head =
+            entry_db_status(world.hosts[i].entries).head;
+
+        has_later_write |= entry_head_position(&head) >=
+                           reader->node.machine.registry.evicted->written;
+    }
+    return fact->is_outdated && has_later_write &&
+           reader->node.machine.registry.evicted->doubted < now->doubted;
+}
+
 /* The result must agree with the member's registry. But the database doesn't
  * keep tombstones for a member that lags. */
 void oracle_read(const struct host *host, size_t id, const struct entry *entry)
@@ -147,7 +166,8 @@ void oracle_read(const struct host *host, size_t id, const struct entry *entry)
                     fact->is_outdated,
                 id, "a read finds a removed or outdated sandbox");
     } else {
-        require(expected == 0 || expected != fact->evicted || fact->is_exposed,
+        require(expected == 0 || expected != fact->evicted ||
+                    fact->is_exposed || precedes_doubt(host, fact),
                 id, "a read misses an evicted sandbox");
     }
 }

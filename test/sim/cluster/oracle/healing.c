@@ -9,6 +9,7 @@
 #include "etf/term.h"
 #include "node/consensus/consensus.h"
 #include "node/states/states.h"
+#include "registry/evicted.h"
 #include "registry/replica_sets.h"
 #include "sim/cluster/oracle/oracle.h"
 #include "sim/cluster/system/system.h"
@@ -48,7 +49,8 @@ static bool are_majority(const uint64_t *ids, size_t count)
     return count == 0 || running > count / 2;
 }
 
-/* An evicted state needs the majority of its set, whichever that is. */
+/* An id that isn't in memory needs the majority of the holders of entries, and
+ * that of its set, whichever that is. */
 static bool has_replica_majority(const struct registry *registry, size_t id)
 {
     const struct replica_sets *sets = &registry->replica_sets;
@@ -63,7 +65,9 @@ static bool has_replica_majority(const struct registry *registry, size_t id)
             return false;
         }
     }
-    return true;
+    return registry->evicted == NULL ||
+           are_majority(registry->evicted->holders.replicas,
+                        registry->evicted->holders.count);
 }
 
 bool healing_has_majorities(size_t id)

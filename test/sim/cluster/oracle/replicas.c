@@ -31,8 +31,9 @@ struct view {
     struct stored stored[MEMBER_HOSTS][IDS_MAX];
 };
 
-static uint64_t known_index[IDS_MAX]; /* since which the log has the id */
-static uint64_t moved_ms[IDS_MAX];    /* when a move was last open in the log */
+static uint64_t known_index[IDS_MAX];   /* since which the log has the id */
+static uint64_t created_epoch[IDS_MAX]; /* of the last sandbox with the id */
+static uint64_t moved_ms[IDS_MAX]; /* when a move was last open in the log */
 
 static const char *say(const char *format, ...) PRINTF_LIKE(1, 2);
 
@@ -178,6 +179,9 @@ void replicas_follow_log(const struct node *node)
              set.next != NULL)) {
             moved_ms[id] = world.now_ms;
         }
+        if (id_may_be_deleted(id) && find_set(node, id, &set)) {
+            created_epoch[id] = set.created_epoch;
+        }
         if (known_index[id] == 0 && find_set(node, id, &set)) {
             known_index[id] = node->machine.applied_index;
         }
@@ -292,9 +296,9 @@ static const char *find_removed(struct view *view, const struct node *node,
         const struct bytes key = bytes_of_string(id_name(id));
         struct replica_set set;
 
-        /* The same exception: "or the id is in use again". */
-        if (oracle_has_installed(host) && find_set(node, id, &set) &&
-            !replica_set_has(&set, host->member_id)) {
+        /* The same exception: "or the id was used again". */
+        if (oracle_has_installed(host) &&
+            stored->record.stamp.version.epoch < created_epoch[id]) {
             continue;
         }
         if (stored->number != 0 &&
