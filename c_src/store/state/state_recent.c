@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "base/map.h"
 #include "base/mem.h"
+#include "state/coordinator.h"
 
 #include <string.h>
 
@@ -91,6 +92,10 @@ bool state_recent_answer(const struct state_recent *recent,
 
     ensure(question->is_brief);
     if (!is_of(slot, question->id) || !slot->has_record) {
+        return false;
+    }
+    /* A member that checks its own replica must learn what is on its disk. */
+    if (question->stamp.replica_set == STATE_REPLICA_SET_ANY) {
         return false;
     }
     state_replica_decide(&slot->record, question, &decision);
