@@ -3,6 +3,7 @@
  * docs/operations/upgrading.md describes it. An old member is today's code, but
  * tells the others that it knows only the previous version
  * (system/known_version.h). */
+#include "node/membership/membership.h"
 #include "sim/cluster/oracle/oracle.h"
 #include "sim/cluster/system/known_version.h"
 
@@ -88,6 +89,17 @@ void upgrade_hold(struct host *host)
     restart_old_members();
 }
 
+/* A hold whose call timed out may arrive after the version has risen. */
+static bool is_held(void)
+{
+    FOREACH_MEMBER_HOST (host) {
+        if (host->node != NULL && versions_are_held(host->node)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 void upgrade_finish(void)
 {
     const struct host *leader;
@@ -96,7 +108,7 @@ void upgrade_finish(void)
     restart_old_members();
     leader = members_leader();
     if (world.shape.upgrades && first != NULL &&
-        (leader == NULL ||
+        (leader == NULL || is_held() ||
          leader->node->machine.version < COMMAND_VERSION_MAX)) {
         (void)operator_ask(NULL, "quorum_manager:release_cluster_version",
                            "[]");
