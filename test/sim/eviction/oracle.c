@@ -311,6 +311,25 @@ static bool is_behind_horizon(const struct host *host)
     return is_behind && holders->count > 1;
 }
 
+/* guarantees.md: "The files of evicted sandboxes go back during another fault
+ * or race". The entry is left on too few holders. A comparison that reads one
+ * of them finds the bucket sound, and other reads miss the entry. */
+static bool is_left_on_a_minority(size_t id)
+{
+    const struct evicted_set *holders = entry_holders(&world.committed);
+    const struct fact *fact = &world.facts[id];
+
+    for (size_t i = 0; i < holders->count && fact->evicted != 0; i++) {
+        const struct packet item =
+            disk_item(&world.hosts[holders->replicas[i] - 1], id);
+
+        if (bytes_equal(packet_bytes(&item), packet_bytes(&fact->item))) {
+            return !are_items_right(id);
+        }
+    }
+    return false;
+}
+
 /* A majority that includes a current file believes its items. That is wrong
  * only about writes that had not reached all holders yet, or with a file that
  * is behind the others' horizon, which must not count. */
@@ -333,6 +352,7 @@ void oracle_files_changed(void)
             fact->is_exposed |=
                 is_any_current && (is_any_trusted || fact->is_outdated) &&
                 (sandbox_of(id) != NULL || !are_items_right(id));
+            fact->is_exposed |= is_left_on_a_minority(id);
             fact->is_outdated |= !is_any_current;
         }
     }
