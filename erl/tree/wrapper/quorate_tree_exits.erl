@@ -4,7 +4,7 @@
 -module(quorate_tree_exits).
 
 -export([must_stay/1, reason/2, signal/2, during_start/3]).
--export([store_crashes/2, store_exit/4, drop_saved/2]).
+-export([store_crashes/2, store_exit/3, drop_saved/2]).
 
 -include("../quorate_tree.hrl").
 -include("quorate_tree_wrapper.hrl").
@@ -66,10 +66,11 @@ during_start(Reason, {Pid, Kind}, #wrapper{saved = {_, _, #{root := none}}} = Wr
         true -> {finished, none};
         false -> {error, Reason}
     end;
-during_start(Reason, _, #wrapper{host = Host, ending = Terms}) ->
+during_start(Reason, _, #wrapper{host = Host}) ->
     receive
         {?TAG, {root_restored, Root}} ->
-            case has_finished(Reason, Root, Terms) of
+            IsShutdown = Reason =:= shutdown andalso quorate_tree_shutdown:is_deliberate(Root),
+            case IsShutdown orelse is_normal(Reason) of
                 true -> {finished, Root};
                 false -> {error, Reason}
             end
@@ -87,16 +88,19 @@ during_start(Reason, _, #wrapper{host = Host, ending = Terms}) ->
 -spec store_crashes(quorate_tree_value:value(), quorate_tree_host:host()) -> ok.
 store_crashes(Value, Host) -> store(Value, with_crashes(Value), Host).
 
-%% @doc As {@link store_crashes/2}. If a permanent root has stopped on a saved timer,
-%% quorate_tree_spent decides whether it gets that timer again.
--spec store_exit(Reason :: term(), #tree{} | undefined, quorate_tree_value:value(),
-                 quorate_tree_host:host()) -> ok.
-store_exit(Reason, #tree{root = Root}, {?TAG, Format, #{root := #{} = Old} = Map} = Value, Host) ->
-    {Entry, Timer} = quorate_tree_spent:after_exit(Reason, Root, Old),
-    Aside = quorate_tree_spent:set_aside([], Timer, map_get(aside, Map)),
-    New = {?TAG, Format, Map#{root := maps:remove(failed_at, Entry), aside := Aside}},
-    store(Value, with_crashes(New), Host);
-store_exit(_, _, Value, Host) ->
+%% @doc As {@link store_crashes/2}. If a root has stopped on a saved timer, and is restarted,
+%% quorate_tree_spent decides whether it gets that timer again. That is a permanent root, or one
+%% without `restart' that has signaled itself.
+-spec store_exit(Reason :: term(), quorate_tree_value:value(), #wrapper{}) -> ok.
+store_exit(Reason, Value, #wrapper{ending = #{restart := permanent}, tree = Tree, host = Host}) ->
+    store_stop(Reason, Tree, Value, Host);
+store_exit({exit_signal, shutdown}, Value,
+           #wrapper{has_root_exited = true, tree = #tree{root = Root} = Tree, host = Host}) ->
+    case quorate_tree_shutdown:is_deliberate(Root) of
+        true -> store_stop(shutdown, Tree, Value, Host);
+        false -> store_crashes(Value, Host)
+    end;
+store_exit(_, Value, #wrapper{host = Host}) ->
     store_crashes(Value, Host).
 
 %% @doc After the last snapshot: what it has must not be handled here as well.
@@ -131,6 +135,14 @@ has_chosen_shutdown(Root, Terms)
     quorate_tree_shutdown:is_deliberate(Root, [raised]);
 has_chosen_shutdown(Root, _) ->
     quorate_tree_shutdown:is_deliberate(Root).
+
+store_stop(Reason, #tree{root = Root}, {?TAG, Format, #{root := #{} = Old} = Map} = Value, Host) ->
+    {Entry, Timer} = quorate_tree_spent:after_exit(Reason, Root, Old),
+    Aside = quorate_tree_spent:set_aside([], Timer, map_get(aside, Map)),
+    New = {?TAG, Format, Map#{root := maps:remove(failed_at, Entry), aside := Aside}},
+    store(Value, with_crashes(New), Host);
+store_stop(_, _, Value, Host) ->
+    store_crashes(Value, Host).
 
 with_crashes({?TAG, Format, Map} = Value) ->
     case quorate_tree_collector:crashes(self()) of

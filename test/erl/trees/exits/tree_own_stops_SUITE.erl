@@ -19,7 +19,8 @@
 
 cases() ->
     [a_signal_to_itself_ends_a_root, a_signal_to_itself_ends_a_child, other_signals_delete_nothing,
-     without_a_restart_that_signal_restarts, a_child_that_finishes_at_once_has_started,
+     without_a_restart_that_signal_restarts, the_timer_of_that_signal_fires_once,
+     a_child_that_finishes_at_once_has_started,
      a_stopping_node_deletes_nothing, a_poller_reconnects, a_state_machine_reconnects,
      a_poller_reconnects_after_a_sleep, an_endless_outage_is_noted, a_countdown_stops_once,
      an_only_timer_stops_once, a_doubtful_poller_can_be_resent,
@@ -52,6 +53,25 @@ without_a_restart_that_signal_restarts(Config) -> on_node(Config, fun() ->
          seen(a, close),
          await_status(tree, not_found)
      end || Type <- [#{}, #{type => worker}]]
+end).
+
+%% Even if it is overdue, so that the root exits during its restore.
+the_timer_of_that_signal_fires_once(Config) -> on_node(Config, fun() ->
+    [begin
+         Spec = ct_waiter:child(a, [], #{close => [signal_self(exit)]}),
+         create(maps:with([id, start], Spec), #{tree => #{durable => true,
+                                                          wake_for_timers => false}}),
+         {ok, ok} = saved([], [{keep, x, {value, 1}}, {timer, ?FIRST_MS, close}]),
+         ok = case IsOverdue of
+                  true -> true = ct_trees:sleep(), timer:sleep(?FIRST_MS);
+                  false -> ok
+              end,
+         _ = saved([], {get, x}),
+         seen(a, close),
+         ?awaitMatch({ok, 1}, saved([], {get, x})),
+         ?assertEqual({IsOverdue, []}, {IsOverdue, flush()}),
+         ct_trees:remove()
+     end || IsOverdue <- [false, true]]
 end).
 
 %% The start waits for the `handle_continue', so this is the order that is otherwise a race.
