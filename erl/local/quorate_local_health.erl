@@ -58,8 +58,8 @@ texts(tree_init_skipped) ->
 texts(trees_not_converted) ->
     #{meaning => <<"A tree's state doesn't fit the loaded code: a module has got a lower `vsn`, or "
                    "an appup has upgraded it without a new one.">>,
-      action => <<"After a downgrade the tree refuses calls. After that appup, new code runs on "
-                  "the old state.">>,
+      action => <<"After a downgrade a durable tree refuses calls, and a plain one isn't saved "
+                  "until it restarts. After that appup, new code runs on the old state.">>,
       advice => <<"Load code with a higher `vsn`, or undo a conversion with `sys:change_code`. The "
                   "setting `health_accepts` accepts an appup that needs no conversion.">>};
 texts(tree_hints) ->

@@ -623,8 +623,9 @@
     SHARE(trees_not_converted, reported_trees, MEMBER, WARNING, 0,             \
           "A tree's state doesn't fit the loaded code: a module has got a "    \
           "lower `vsn`, or an appup has upgraded it without a new one.",       \
-          "After a downgrade the tree refuses calls. After that appup, new "   \
-          "code runs on the old state.",                                       \
+          "After a downgrade a durable tree refuses calls, and a plain one "   \
+          "isn't saved until it restarts. After that appup, new code runs on " \
+          "the old state.",                                                    \
           "Load code with a higher `vsn`, or undo a conversion with "          \
           "`sys:change_code`. The setting `health_accepts` accepts an appup "  \
           "that needs no conversion.")                                         \

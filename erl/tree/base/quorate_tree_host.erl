@@ -210,8 +210,9 @@ log(init_skipped, Name, Text) ->
                  "changed? Go back to that id, or do the skipped work with Quorate.Tree.run/3",
                  [Name, Text]);
 log(too_new, Name, Text) ->
-    logger:warning("quorate: tree ~ts refuses calls and drops casts, because ~ts. Load the newer "
-                   "code again, or convert the state with sys:change_code", [Name, Text]);
+    logger:warning("quorate: in tree ~ts, ~ts. A durable tree refuses calls and drops casts, and a "
+                   "plain one isn't saved until it restarts. Load the newer code again, or "
+                   "convert the state with sys:change_code", [Name, Text]);
 log(tree, Name, Text) ->
     logger:warning("quorate: tree ~ts can't be carried whole: ~ts", [Name, Text]);
 log(tree_timer, Name, Text) ->

@@ -13,7 +13,7 @@
 %% convert it, and refuses calls. It restarts only if older code touches a state anyway.
 -module(quorate_tree_reload).
 
--export([versions/1, has_changed/1, too_new/2]).
+-export([versions/1, has_changed/1, too_new/2, spoiled/1]).
 -export([add_to/3, is_touched/1, must_wait/1, update/2]).
 
 -export_type([versions/0]).
@@ -56,6 +56,12 @@ too_new(Versions, Tree) ->
      || has_changed(Versions), {Path, Proc} <- quorate_tree_walk:list(Tree),
         #proc{kind = server, module = Module, first = #{vsn := Vsn}, rule = Rule} <- [Proc],
         Rule =/= fresh, IsTooNew(Module, Vsn)].
+
+%% @doc Returns the modules of a plain tree whose older code has touched a newer state.
+-spec spoiled(#tree{}) -> [module()].
+spoiled(Tree) ->
+    [Module || #proc{module = Module, problems = Problems} <- quorate_tree_walk:procs(Tree),
+               lists:member(?TOO_NEW, Problems)].
 
 %% In a server
 

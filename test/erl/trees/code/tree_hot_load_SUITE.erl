@@ -23,6 +23,7 @@ cases() ->
      change_code_after_a_debugger, change_code_after_the_restart,
      a_suspended_server_stays, so_do_its_siblings,
      a_downgrade_refuses_calls, what_old_code_did_to_a_new_state_is_not_saved,
+     a_plain_tree_reports_a_downgrade,
      a_downgrade_may_convert_first, an_appup_needs_a_new_vsn, a_vsn_of_one_character,
      an_adapter_meets_only_its_own_state,
      a_reloader_restarts_nothing, without_code_change_nothing_restarts, restarts_take_turns,
@@ -231,6 +232,25 @@ what_old_code_did_to_a_new_state_is_not_saved(Config) -> on_node(Config, fun() -
          ct_trees:lose(),
          ?assertEqual({Tree, {5.0, []}}, {Tree, seen()})
      end || Tree <- [?DURABLE, #{}]]
+end).
+
+%% It keeps answering, so only health shows that it is no longer saved.
+a_plain_tree_reports_a_downgrade(Config) -> on_node(Config, fun() ->
+    _ = create(#{}, #{}, 2),
+    save(),
+    ok = ct_trees:follow_log(),
+    ok = ct_till:load(1),
+    _ = call(pid),
+    _ = quorate:checkpoint_now(tree),
+    ?awaitMatch([_], not_converted()),
+    ct_trees:await_log("isn't saved until it restarts"),
+    ok = ct_till:load(2),
+    _ = call(pid),
+    _ = quorate:checkpoint_now(tree),
+    ?assertMatch([_], not_converted()),
+    ct_trees:lose(),
+    ?assertEqual({5.0, []}, seen()),
+    ?awaitMatch([], not_converted())
 end).
 
 an_appup_needs_a_new_vsn(Config) -> on_node(Config, fun() ->
