@@ -92,8 +92,9 @@ static const struct advice general[] = {
      "this id is a lock; see `quorate lock show`"},
     {"pinned", NULL, CLI_EXIT_CONFIG, "it is pinned to its worker"},
     {"already_raised", NULL, CLI_EXIT_CONFIG,
-     "the cluster has the highest version that this member knows, and older "
-     "releases can no longer start on its data"},
+     "the cluster has the highest version that this member knows; if this is "
+     "an old member, ask an upgraded one; otherwise older releases can no "
+     "longer start on its data"},
     {"held_by", "", CLI_EXIT_CONFIG,
      "that member runs an older release, and holds the version itself; release "
      "it there, and then here"},

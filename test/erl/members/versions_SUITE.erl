@@ -40,6 +40,7 @@ raised_when_all_are_there(Config) ->
     {error, already_raised} = quorate_ct:ask(Client, A, {quorum_manager, hold_cluster_version}, []),
     {78, _, Why} = cluster_version(Config, A, ["--hold"]),
     ?assertNotEqual(nomatch, binary:match(Why, <<"older releases can no longer start">>)),
+    ?assertNotEqual(nomatch, binary:match(Why, <<"ask an upgraded one">>)),
     {0, Json, _} = cluster_version(Config, A, ["-o", "json"]),
     ?assertMatch(#{<<"schema">> := <<"quorate.cluster_version/1">>,
                    <<"version">> := ?NEWEST_VERSION},
