@@ -233,6 +233,7 @@ bool lock_ids_refuse_loaded(const struct node *node,
 bool request_is_long_poll(const struct request *request);
 void long_polls_abandon(struct node *node, struct request *request);
 void long_polls_turn(struct node *node);
+void long_polls_member_down(struct node *node);
 void long_polls_forget(struct node *node, struct request *request);
 void long_polls_caller_down(struct node *node, struct link *link,
                             const struct inbox_event *event);

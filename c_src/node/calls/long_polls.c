@@ -7,7 +7,9 @@
  *                                          has no spawn reply yet
  *   the caller of a gen_server call exits  this member monitors that process
  *   the caller's node disconnects          the link goes down
- *   the forwarding member drops the call   it sends `cancel` */
+ *   the forwarding member drops the call   it sends `cancel`
+ *   the forwarding member is removed       its link stays open, but is no
+ *                                          longer that of a member */
 #include "base/err.h"
 #include "base/mem.h"
 #include "etf/build.h"
@@ -186,6 +188,19 @@ void long_polls_unwatched(struct node *node, struct link *link,
 {
     (void)link;
     long_polls_abandon(node, (struct request *)event->owner);
+}
+
+void long_polls_member_down(struct node *node)
+{
+    struct request *request;
+    size_t position = 0;
+
+    while ((request = requests_next(node, &position)) != NULL) {
+        if (request->call == NULL && request->link != NULL &&
+            request->link->member == NULL) {
+            long_polls_abandon(node, request);
+        }
+    }
 }
 
 int long_polls_receive_cancel(struct node *node, struct link *link,

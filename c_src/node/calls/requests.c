@@ -539,6 +539,7 @@ static void link_down(struct node *node, struct link *link)
 static void member_down(struct node *node, struct member *member)
 {
     routes_member_lost(node, member->id);
+    long_polls_member_down(node);
 }
 
 static void tick(struct node *node)

@@ -129,6 +129,24 @@ static void waiters_that_are_gone_leave_the_queue(void **state)
     }
 }
 
+/* Its link stays open, but it no longer listens to the leader. */
+static void waiters_of_a_removed_member_leave_the_queue(void **state)
+{
+    const struct three t = three_start(*state);
+    uint64_t epoch = hold(&t);
+    uint32_t last;
+
+    (void)join(&t, 1);
+    (void)join(&t, 1);
+    last = join(&t, 2);
+    assert_has(ask(t.f, t.callers[0], "quorum_manager", "remove_member",
+                   "['%s']", three_member(&t, 1)->node->self->name.data),
+               "{ok,");
+    await(t.f, count_waiters(t.leader) == 1);
+    three_release(&t, "x", epoch);
+    assert_true(await_grant(&t, 2, last) > epoch);
+}
+
 /* `waited` includes the time at the former leader. */
 static void a_new_leader_takes_over_the_waiters(void **state)
 {
@@ -229,6 +247,7 @@ int main(void)
         TEST(a_wait_that_runs_out_has_no_effect),
         TEST(a_wait_that_runs_out_is_not_slow),
         TEST(waiters_that_are_gone_leave_the_queue),
+        TEST(waiters_of_a_removed_member_leave_the_queue),
         TEST(a_new_leader_takes_over_the_waiters),
         TEST(an_old_waiter_gets_its_turn),
         TEST(waiters_leave_room_for_renewals),
