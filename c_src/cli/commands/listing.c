@@ -49,6 +49,20 @@ static enum cli_exit print_page(struct client *client, struct pages *pages,
         client->options, rv != 0 ? rv : print_rows(list, rows, !*ret_has_more));
 }
 
+/* A member lists its own copy of the locks, and no column shows its age. */
+static enum cli_exit warn_without_quorum(struct client *client)
+{
+    enum cli_exit code = client_check(client, ask(client, &status_question));
+
+    if (code == CLI_EXIT_OK &&
+        !term_get_bool(render_unwrap(buf_bytes(&client->answer)), "quorum")) {
+        (void)fputs("quorate: warning: this member reaches no majority, so "
+                    "its list may be out of date; ask another member\n",
+                    stderr);
+    }
+    return code;
+}
+
 /* The first column is the key by which a member sorts the rows. */
 int listing_run(const struct options *options)
 {
@@ -65,6 +79,9 @@ int listing_run(const struct options *options)
     pages.function = question->function;
     pages.key = question->columns[0].path;
     pages.prefix = options->local.prefix;
+    if (question == &locks_question) {
+        code = warn_without_quorum(&client);
+    }
     while (code == CLI_EXIT_OK && has_more) {
         code = print_page(&client, &pages, &list, &has_more);
     }

@@ -79,6 +79,12 @@ void check_no_quorum(const struct node *node, struct findings *findings)
     if (consensus_can_write(node) || membership_is_waiting(node)) {
         return;
     }
+    if (node->monitoring->is_expelled) {
+        findings_add(findings, node->self->name, "%s",
+                     "it was removed from the cluster, so stop it or its "
+                     "node, and don't start a recovery");
+        return;
+    }
     membership_list_missing(node, &names);
     findings_add(
         findings, node->self->name, "%u of %u voters are reachable%s%.*s",

@@ -255,6 +255,11 @@ static void member_down(struct node *node, struct member *member)
     replicas_hurry(node);
 }
 
+static void expelled(struct node *node)
+{
+    node->monitoring->is_expelled = true;
+}
+
 static void on_event(struct node *node, const struct command_event *event)
 {
     error_rates_event(node, event);
@@ -282,6 +287,7 @@ const struct part monitoring_part = {
     .tick = tick,
     .member_up = member_up,
     .member_down = member_down,
+    .expelled = expelled,
     .dial_failed = neighbours_dial_failed,
     .event = on_event,
     .state_leaves = state_leaves};

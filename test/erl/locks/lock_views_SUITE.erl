@@ -16,7 +16,7 @@ suite() -> [{timetrap, {minutes, 3}}].
 
 all() ->
     [locks_in_memory_are_no_sandboxes, evicted_locks_are_no_sandboxes, the_command_line,
-     a_lost_state_is_a_finding, roles_apply].
+     a_removed_member_says_so, a_lost_state_is_a_finding, roles_apply].
 
 init_per_testcase(Case, Config) -> ct_evicting:begin_case(Case, Config).
 
@@ -108,6 +108,18 @@ are_apart(T, A, {Sandboxes, Locks}, {EvictedSandboxes, EvictedLocks}) ->
                  api(A, "locks?prefix=key-3-h")).
 
 %% The command line
+
+%% It keeps running, with the locks that it knew last.
+a_removed_member_says_so(Config) ->
+    {T, [A, _, #{node := Name} = C], _} = cluster(Config, 3, []),
+    _ = acquire(T, A, <<"billing">>, ann),
+    ?awaitMatch([_], ask(T, C, {quorum_manager, locks}, [])),
+    {0, Table, <<>>} = cli(T, C, ["locks"]),
+    {0, _, _} = cli(T, A, ["member", "remove", atom_to_list(Name)]),
+    ?awaitMatch(#{quorum := false}, status(T, C)),
+    {0, Table, Warning} = cli(T, C, ["locks"]),
+    has(Warning, "may be out of date"),
+    ?awaitMatch({match, _}, re:run(element(2, cli(T, C, ["health"])), "was\\s+removed")).
 
 the_command_line(Config) ->
     {T, [A], _} = cluster(Config, 1, []),
