@@ -205,6 +205,15 @@ static void note_stale_epoch(struct state_table *table,
 {
     struct state_version current = {.epoch = answer->promised};
 
+    if (operation->is_for_read) {
+        operation->ballot_seen = 0;
+        if (operation_seal_for_read(operation, 0) == 0) {
+            table_begin_backoff(table, operation, now_ms);
+        } else {
+            table_complete(table, operation, ERR_NOMEM, NOTHING);
+        }
+        return;
+    }
     if (operation->request.type != STATE_READ) {
         table_complete(table, operation, ERR_STALE_EPOCH, current);
         return;

@@ -14,7 +14,8 @@
  *                        `may_keep` nothing is written if ALL replicas have
  *                        promised and agree: no older write can appear later
  *   read()               newest of a majority; written back under its own
- *                        version unless that majority agrees on it
+ *                        version unless that majority agrees on it. If that is
+ *                        {E, 0}, and a higher ballot refuses it: seal(E)
  *   move(H, next)        all promise to refuse earlier sets than H and tell
  *                        their newest; the newest of a majority is written to a
  *                        majority of `next`, whatever they have promised; as

@@ -294,6 +294,27 @@ int operation_follow(struct operation *operation,
     return 0;
 }
 
+int operation_seal_for_read(struct operation *operation, uint64_t epoch)
+{
+    const struct state_request before = operation->request;
+    struct buf query;
+
+    ensure(epoch != 0 ? before.type == STATE_READ : operation->is_for_read);
+    operation->request.type = epoch != 0 ? STATE_SEAL : STATE_READ;
+    operation->request.epoch = epoch;
+    buf_init(&query, STATE_MESSAGE_SIZE_MAX);
+    if (encode_query(operation, &query) != 0) {
+        buf_close(&query);
+        operation->request = before;
+        return ERR_NOMEM;
+    }
+    buf_close(&operation->query);
+    operation->query = query;
+    operation->is_for_read = epoch != 0;
+    operation->ballot = 0;
+    return 0;
+}
+
 int operation_take_nothing(struct operation *operation)
 {
     struct state_message nothing = {.has_version = true};

@@ -46,6 +46,7 @@ struct operation {
     int failure;           /* the last error */
     uint64_t ballot;       /* SEAL: ballot of this attempt */
     uint64_t ballot_seen;  /* SEAL: greatest promised ballot */
+    bool is_for_read;      /* SEAL: it began as a read */
     bool awaits_all;       /* SEAL: a majority agrees, and the others may too */
     bool lacks_base;       /* a replica has refused the append */
     uint64_t promised;     /* the greatest epoch that a replica has promised */
@@ -150,6 +151,11 @@ static inline size_t operation_store_size(const struct operation *operation)
 {
     return operation->store.size + operation->value.size;
 }
+
+/* Turns a read into a seal of `epoch`, or with 0 back into a read. Its query
+ * has to begin again. ERR_NOMEM: nothing has changed. */
+int operation_seal_for_read(struct operation *operation,
+                            uint64_t epoch) MUST_USE;
 
 /* Returns the message of this phase. The caller sets `to`. */
 struct state_send operation_message(const struct operation *operation);

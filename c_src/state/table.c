@@ -211,6 +211,9 @@ void table_complete(struct state_table *table, struct operation *operation,
 
     ensure(operation->phase != OPERATION_OVER);
     ensure(table->completion_count < TABLE_TICK_OPERATIONS_MAX);
+    if (operation->is_for_read) {
+        operation->request.type = STATE_READ;
+    }
     table->completion_count++;
     *completion = (struct state_completion){
         .user = operation->request.user,
@@ -381,6 +384,13 @@ static void begin_again(struct state_table *table, struct operation *operation,
 {
     struct state_stamp stamp = {.version = operation->stored};
 
+    /* An interrupted seal has left a higher ballot, which refuses this read's
+     * write-back for good. Only another seal of that epoch gets past it. */
+    if (operation->request.type == STATE_READ && operation->ballot_seen != 0 &&
+        stamp.version.epoch != 0 && stamp.version.seq == 0) {
+        /* After an error it is refused again, and comes back here. */
+        (void)!operation_seal_for_read(operation, stamp.version.epoch);
+    }
     if (operation->request.type == STATE_WRITE && stamp.version.epoch != 0) {
         table_begin_store(table, operation, stamp, 0, now_ms);
     } else {

@@ -307,6 +307,49 @@ static void a_refused_write_back_counts_where_it_is_stored(void **state)
     assert_completed(fixture, 0, 1, 1);
 }
 
+/* Replica 1 has only the promise of a seal whose ballot is higher than that of
+ * the complete seal, and replica 3 is down. */
+static void read_after_an_interrupted_seal(struct fixture *fixture)
+{
+    struct state_replica *first = &network_replica(&fixture->network, 1)->state;
+
+    write_now(fixture, 1, 1, "one");
+    cut(fixture, 1, true);
+    start_other(fixture, 1, STATE_SEAL, 5);
+    run(fixture);
+    assert_completed(fixture, 0, 5, 0);
+    first->promised = 5;
+    first->promised_ballot =
+        network_replica(&fixture->network, 2)->state.promised_ballot + 1;
+    cut(fixture, 1, false);
+    cut(fixture, 3, true);
+    start_other(fixture, 1, STATE_READ, 0);
+    run(fixture);
+}
+
+static void a_read_repeats_a_seal_to_get_past_a_higher_ballot(void **state)
+{
+    struct fixture *fixture = *state;
+
+    read_after_an_interrupted_seal(fixture);
+    pass(fixture, 4 * STATE_RETRY_MS);
+    assert_value(fixture, "one");
+    assert_completed(fixture, 0, 5, 0);
+}
+
+static void such_a_read_follows_a_later_seal(void **state)
+{
+    struct fixture *fixture = *state;
+
+    read_after_an_interrupted_seal(fixture);
+    start_other(fixture, 0, STATE_SEAL, 6);
+    run(fixture);
+    assert_completed(fixture, 0, 6, 0);
+    pass(fixture, 6 * STATE_RETRY_MS);
+    assert_value(fixture, "one");
+    assert_completed(fixture, 0, 6, 0);
+}
+
 static void a_write_without_a_number_takes_the_next(void **state)
 {
     struct fixture *fixture = *state;
@@ -449,6 +492,8 @@ int main(void)
         TEST(a_read_writes_back_what_a_minority_has),
         TEST(a_read_waits_for_a_seal_that_is_ahead),
         TEST(a_refused_write_back_counts_where_it_is_stored),
+        TEST(a_read_repeats_a_seal_to_get_past_a_higher_ballot),
+        TEST(such_a_read_follows_a_later_seal),
         TEST(a_write_without_a_number_takes_the_next),
         TEST(an_older_number_is_a_stale_version),
         TEST(a_predecessor_is_not_seen),
