@@ -408,13 +408,15 @@ static bool is_to_drop(const struct voter_plan_input *input,
 }
 
 /* A leaver that is back before it was dropped may never copy the states again,
- * so it can't take over or improve the spread. It rejoins as a new member. */
+ * so it can't take over or improve the spread. It rejoins as a new member, but
+ * not while a voter leaves, which may have no other successor. */
 static bool is_to_renew(const struct voter_plan_input *input,
                         const struct voter_plan_member *member)
 {
     return input->keeps_spread && member->has_left && !member->is_named &&
            voter_plan_stays(member) &&
-           member->since_ms >= input->settings.well_ms;
+           member->since_ms >= input->settings.well_ms &&
+           leaver(input, input->now, true) == NULL;
 }
 
 static struct voter_plan plan_learners(const struct voter_plan_input *input)

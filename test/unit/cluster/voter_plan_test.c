@@ -312,6 +312,11 @@ static void a_leaver_that_is_back_rejoins(void **state)
     expect(&c, "make room 4 0: 1 2 3 /");
     c.members[3].is_named = true;
     expect(&c, "none");
+    c.members[3].is_named = false;
+    leaves(&c, 1, 0);
+    expect(&c, "none");
+    leaves(&c, 1, SETTLE_MS);
+    expect(&c, "leave 1 4: 2 3 4 / 1");
 }
 
 /* Of eleven members only the spare one stays. */
