@@ -101,10 +101,12 @@ int dropped_receive_make_room(struct node *node, struct link *link,
 }
 
 /* Returns whether this member was removed by an operator, who is about to stop
- * it. A failed member may also return just when the cluster drops it. */
+ * it. A failed member may also return just when the cluster drops it, or spend
+ * a long time with another member that hasn't heard of the drop. */
 static bool is_by_operator(const struct node *node, const struct member *by)
 {
-    return by != NULL && node->now_ms - by->redial.linked_ms >= THERE_MS;
+    return by != NULL && node->now_ms - by->redial.linked_ms >= THERE_MS &&
+           node->now_ms < node->membership->dropped.led_until_ms;
 }
 
 /* A member that believed such a refusal could reset itself while it gets the
@@ -184,6 +186,9 @@ void dropped_tick(struct node *node)
 
     if (membership_is_waiting(node)) {
         dropped->new_until_ms = node->now_ms + THERE_MS;
+    }
+    if (consensus_leader(node) != 0) {
+        dropped->led_until_ms = node->now_ms + THERE_MS;
     }
     /* It may be dropped before the leader invites it, and nobody would say. */
     if (node->membership->is_outdated && dropped->again_ms == 0 &&

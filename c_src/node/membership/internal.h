@@ -98,6 +98,7 @@ struct dropped {
     uint64_t again_ms;      /* time of this member's next hello; 0: none */
     uint64_t makes_room_ms; /* until then a removal is for another member */
     uint64_t new_until_ms;  /* it has waited until a moment ago */
+    uint64_t led_until_ms;  /* it has had a leader until a moment ago */
 };
 
 /* Since when the members have not changed: calm.c. */
