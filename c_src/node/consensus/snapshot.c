@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "consensus/membership.h"
 #include "node/consensus/internal.h"
+#include "node/shared/parts.h"
 
 _Static_assert((int)MEMBERSHIP_SIZE_MAX <= (int)SNAPSHOT_CONFIGURATION_MAX,
                "a membership fits into the header");
@@ -203,6 +204,9 @@ static void make(struct node *node)
         return;
     }
     if (snapshot->making.is_whole) {
+        if (parts_delay_snapshot(node, snapshot->about.index)) {
+            return; /* until the next tick */
+        }
         finish(node);
     }
     loop_wake(node->loop);

@@ -199,6 +199,11 @@ bool parts_delay_creations(const struct node *node)
     RETURN_ANSWER(bool, false, delays_creations, node);
 }
 
+bool parts_delay_snapshot(struct node *node, uint64_t index)
+{
+    RETURN_ANSWER(bool, false, delays_snapshot, node, index);
+}
+
 bool parts_keep_loaded(const struct node *node, const struct sandbox *sandbox)
 {
     RETURN_ANSWER(bool, false, keeps_loaded, node, sandbox);

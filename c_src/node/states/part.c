@@ -161,5 +161,6 @@ const struct part states_part = {
     .members_changed = on_members_changed,
     .event = on_event,
     .applied = on_applied,
+    .delays_snapshot = deletion_delays_snapshot,
     .keeps_loaded = evicted_sweep_keeps,
     .sandbox_replaced = states_sandbox_replaced};

@@ -170,6 +170,22 @@ void deletion_tick(struct node *node)
     }
 }
 
+/* Later deletions don't count, or a busy member would never get a snapshot. */
+bool deletion_delays_snapshot(struct node *node, uint64_t index)
+{
+    struct states *states = node->states;
+
+    if (states->snapshot_index != index) {
+        states->snapshot_index = index;
+        states->snapshot_deletions = 0;
+        for (int reason = 0; reason < DELETION_REASONS; reason++) {
+            states->snapshot_deletions += states->deletions[reason];
+        }
+    }
+    return states->db != NULL &&
+           state_db_figures(states->db)->deletions < states->snapshot_deletions;
+}
+
 void deletion_open(struct node *node)
 {
     buf_init(&node->states->postponed_deletions, POSTPONED_SIZE_MAX);

@@ -47,6 +47,7 @@ void deletion_open(struct node *node);
 void deletion_close(struct node *node);
 void deletion_tick(struct node *node); /* carries out postponed deletions */
 void deletion_event(struct node *node, const struct command_event *event);
+bool deletion_delays_snapshot(struct node *node, uint64_t index);
 const char *deletion_reason_name(enum deletion_reason reason);
 
 int states_sandbox_replaced(struct node *node,

@@ -164,6 +164,8 @@ struct states {
     struct state_db *db;
     uint64_t deletions[DELETION_REASONS]; /* since the start */
     struct buf postponed_deletions;       /* keys, and indexes of their moves */
+    uint64_t snapshot_index;              /* of the last snapshot, ... */
+    uint64_t snapshot_deletions;          /* ... which waits for so many */
     int db_trouble;                       /* last reported error of the store */
     uint64_t db_unreadable;  /* last reported number of damaged blocks */
     uint64_t db_make_way_ms; /* earliest time to offer the leadership again */
