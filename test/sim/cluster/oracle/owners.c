@@ -180,6 +180,9 @@ const char *owners_find_open_work(const struct node *node)
         if (worker->standing != WORKER_OPEN) {
             return "a worker is cordoned";
         }
+        if (worker_release_number(host) != worker_wanted_release(host)) {
+            return "a worker waits for its deployment";
+        }
     }
     for (size_t id = world.shape.ids; id < id_count(); id++) {
         const char *difference = find_difference(

@@ -33,7 +33,7 @@ struct view {
 
 static uint64_t known_index[IDS_MAX];   /* since which the log has the id */
 static uint64_t created_epoch[IDS_MAX]; /* of the last sandbox with the id */
-static uint64_t moved_ms[IDS_MAX]; /* when a move was last open in the log */
+static uint64_t moved_ms[IDS_MAX]; /* the end of its last move in the log */
 
 static const char *say(const char *format, ...) PRINTF_LIKE(1, 2);
 
@@ -177,6 +177,8 @@ void replicas_follow_log(const struct node *node)
         if (are_evicted_moving ||
             (registry->replica_sets.moving > 0 && find_set(node, id, &set) &&
              set.next != NULL)) {
+            moved_ms[id] = NEVER;
+        } else if (moved_ms[id] == NEVER) {
             moved_ms[id] = world.now_ms;
         }
         if (id_may_be_deleted(id) && find_set(node, id, &set)) {
@@ -285,8 +287,8 @@ static const char *find_removed(struct view *view, const struct node *node,
 {
     const struct registry *registry = &node->machine.registry;
 
-    /* guarantees.md: "A member's disk refuses writes", and "A member catches up
-     * by a snapshot". */
+    /* guarantees.md: "A member's disk refuses writes, or its `state.mdb` goes
+     * back in time", and "a member catches up by a snapshot". */
     if (host->has_lost_writes ||
         (registry->evicted == NULL && oracle_has_installed(host))) {
         return NULL;
