@@ -152,10 +152,11 @@ static void range_done(void *arg, size_t begin, size_t end)
     wait_for_room(db);
 }
 
-/* Waits for work; only a short time while there are uncommitted changes. */
+/* Waits for work; only a short time while there are uncommitted changes, or the
+ * write-ahead log has to be tried again. */
 static void wait_for_work(struct state_db *db)
 {
-    bool is_dirty = state_writer_is_dirty(&db->writer);
+    bool is_dirty = state_writer_is_dirty(&db->writer) || db->writer.is_slow;
     bool is_pacing =
         state_writer_is_paced(&db->writer) && db->writer.paced_count > 0;
     uint64_t until_ms = clock_now_ms() + (is_pacing ? PACE_MS : IDLE_MS);
@@ -197,7 +198,7 @@ static bool prepare_commit(struct state_writer *writer, bool is_idle,
                            bool is_closing, uint64_t age_ms)
 {
     if (!state_writer_is_dirty(writer)) {
-        return false;
+        return writer->is_slow && clock_now_ms() >= writer->journal_ms;
     }
     if (writer->failure != 0 && !is_closing) {
         return clock_now_ms() >= writer->settle_ms;
