@@ -99,7 +99,7 @@ static void take_keepalive(struct node *node, struct agent *agent,
             agent->clock = clock;
             note_extension(node, agent, extension_ms);
         }
-        agent->heard_ms = node->now_ms;
+        agent->heard_ms = loop_clock_ms();
         agent->sign_ms = node->now_ms;
         agent->is_renew_due = true;
         round_trips_report(node, agent, round_trips);

@@ -42,12 +42,14 @@ struct agent {
     struct node *node;
     struct bytes worker; /* node name; owned, the map's key */
     uint8_t incarnation[REGISTRY_INCARNATION_SIZE];
-    struct bytes pid;        /* raw term; owned */
-    struct link *link;       /* NULL: not connected */
-    uint64_t lease;          /* 0: not granted yet */
-    uint64_t attach_clock;   /* in its attach message, which it identifies */
-    uint64_t clock;          /* latest reading of its clock, ms */
-    uint64_t heard_ms;       /* arrival of that reading */
+    struct bytes pid;      /* raw term; owned */
+    struct link *link;     /* NULL: not connected */
+    uint64_t lease;        /* 0: not granted yet */
+    uint64_t attach_clock; /* in its attach message, which it identifies */
+    uint64_t clock;        /* latest reading of its clock, ms */
+    /* Arrival of that reading. Not by the turn's clock, which a pause can leave
+     * so far behind that a valid lease would seem to be over. */
+    uint64_t heard_ms;
     uint64_t asked_clock;    /* reading in the last proposed renewal */
     uint64_t asked_heard_ms; /* arrival of that reading */
     uint64_t renewed_ms;    /* arrival of the keep-alive with the last committed

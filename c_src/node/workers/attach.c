@@ -396,7 +396,7 @@ static void attach(struct node *node, struct link *link,
     agent->attach_clock = message->clock;
     agent->clock = message->clock;
     agent->asks_extension = false;
-    agent->heard_ms = node->now_ms;
+    agent->heard_ms = loop_clock_ms();
     agent->sign_ms = node->now_ms;
     agent->asked_clock = agent->clock;
     agent->asked_heard_ms = agent->heard_ms;

@@ -79,7 +79,7 @@ static void watch_silence(struct node *node, struct agent *agent)
     struct sys_tcp_traffic traffic;
 
     if (agent->link == NULL || !is_judged(agent) ||
-        node->now_ms - agent->heard_ms < patience_ms ||
+        node->now_ms < agent->heard_ms + patience_ms ||
         !peer_traffic(agent->link->peer, &traffic)) {
         *silence = (struct silence_watch){.link = NULL};
         return;
