@@ -263,15 +263,18 @@ on({lease_lost, #{incarnation := I}}, Now, #lease{incarnation = I} = Lease) ->
     over(lease_lost, Now, Lease);
 %% The member has granted a lease whose answer came too late, or was lost. It would take the silence
 %% for a hung worker. After `left' it no longer serves this worker, so its answers don't count.
-on({probe, #{incarnation := I, member := Member}}, _,
-   #lease{incarnation = I, home = undefined, pending = Pending} = Lease) ->
-    Others = [Attach || {_, Asked} = Attach <- Pending, Asked =/= Member],
-    {[{left, Member, I}], Lease#lease{pending = Others}};
-on({probe, #{incarnation := I, member := Member}}, _, #lease{incarnation = I} = Lease) ->
-    case Lease#lease.home of
-        Member -> {[], Lease};
-        _ -> {[{left, Member, I}], Lease}
+on({probe, #{incarnation := I, member := Member}}, Now,
+   #lease{incarnation = I, home = Home, pending = Pending} = Lease) when Member =/= Home ->
+    case [Attach || {_, Asked} = Attach <- Pending, Asked =/= Member] of
+        Others when Home =:= undefined; Others =:= Pending ->
+            {[{left, Member, I}], Lease#lease{pending = Others}};
+        Others ->
+            %% That attach may have moved the lease there, and nobody would renew it.
+            {Effects, Lease1} = attach(Now, Lease#lease{pending = Others}),
+            {[{left, Member, I} | Effects], Lease1}
     end;
+on({probe, #{incarnation := I, member := _}}, _, #lease{incarnation = I} = Lease) ->
+    {[], Lease};
 on({probe, #{incarnation := Old, member := Member}}, _, Lease) ->
     {[{detach, Member, Old}], Lease};
 on({refused, Reason}, Now, #lease{phase = attaching} = Lease) ->

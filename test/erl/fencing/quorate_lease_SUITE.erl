@@ -14,6 +14,7 @@
          later_attach_moves_the_lease/1, later_attach_is_not_disturbed/1,
          answer_to_an_old_incarnation_is_ignored/1, grant_that_is_over_is_ignored/1,
          unused_grant_is_no_hung_worker/1, attaches_have_different_clocks/1,
+         old_probe_cancels_a_new_attach/1,
          late_grant_is_renewed_at_once/1, first_grant_needs_time_for_a_renewal/1,
          lease_lost_starts_a_new_incarnation/1, old_claims_are_not_started/1,
          own_member_is_preferred_when_ready/1, members_come_and_go/1,
@@ -314,6 +315,14 @@ unused_grant_is_no_hung_worker(_) ->
     ?assertEqual([{left, ?OWN, I}], Effects),
     %% That member forgets the worker, even if it has answered the second attach meanwhile.
     ?assertEqual({[], Left}, quorate_lease:step({attached, body(Left, ?TTL, 7)}, ?TTL + 5, Left)).
+
+%% The probe is older than the attach, but `left' arrives after both.
+old_probe_cancels_a_new_attach(_) ->
+    {_, Asking} = quorate_lease:step({member_ready, ?OTHER}, 600, attached()),
+    I = quorate_lease:incarnation(Asking),
+    {Effects, Left} = quorate_lease:step({probe, #{incarnation => I, member => ?OTHER}}, 610, Asking),
+    ?assertMatch([{left, ?OTHER, I}, {monitor, ?OWN}, {attach, ?OWN, I, 610}], Effects),
+    ?assertEqual({[], Left}, quorate_lease:step({attached, body(Left, 600, 7)}, 611, Left)).
 
 %% The answer of the first member would count as that of the second.
 attaches_have_different_clocks(_) ->

@@ -272,6 +272,10 @@ static void probe(struct step *step, const struct lease_event *event)
         forget_pending(lease, event->member);
     } else if (lease->home != event->member) {
         emit(step, DO_LEFT, event->member, event->incarnation);
+        if (is_pending(lease, event->member)) {
+            forget_pending(lease, event->member);
+            attach(step);
+        }
     }
 }
 
