@@ -158,7 +158,8 @@ static bool report(const struct batch_config *config)
     return batch.failures == 0 && !is_idle;
 }
 
-static void start_seed(const struct batch_config *config, uint64_t seed)
+static const struct plan *plan_of(const struct batch_config *config,
+                                  uint64_t seed)
 {
     static struct plan plan;
 
@@ -168,7 +169,7 @@ static void start_seed(const struct batch_config *config, uint64_t seed)
     } else {
         ensure(plan_draw(&plan, seed, config->pins) == NULL);
     }
-    children_start(&plan, SHOW_NOTHING);
+    return &plan;
 }
 
 bool batch_run(const struct batch_config *config)
@@ -183,10 +184,14 @@ bool batch_run(const struct batch_config *config)
            regcomp(&pattern, config->until, REG_EXTENDED) == 0);
     for (uint64_t i = 0; i < config->count && goes_on && uptime_s() < until_s;
          i++) {
-        const uint64_t seed = config->first + i;
+        const struct plan *plan = plan_of(config, config->first + i);
 
-        for (int runs = seed % REPEAT_EVERY == 0 ? 2 : 1; runs > 0; runs--) {
-            start_seed(config, seed);
+        if (plan->count < config->faults_min) {
+            continue;
+        }
+        for (int runs = plan->seed % REPEAT_EVERY == 0 ? 2 : 1; runs > 0;
+             runs--) {
+            children_start(plan, SHOW_NOTHING);
             if (children_count() == config->jobs) {
                 goes_on &= take_result(until);
             }

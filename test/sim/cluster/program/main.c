@@ -20,6 +20,7 @@ static const char usage[] =
     "  --seed N      the first seed (0), or another seed for a plan\n"
     "  --seeds N     runs so many seeds; without it, one seed shows its steps\n"
     "  --seconds N   runs seeds for so long\n"
+    "  --faults N    skips seeds whose plans have fewer faults\n"
     "  --jobs N      so many at a time (one for each CPU)\n"
     "  --until RULE  ends at the first failure whose rule matches this "
     "pattern\n"
@@ -71,6 +72,7 @@ static struct options parse_options(int argc, char **argv)
         {"seed", required_argument, NULL, 'f'},
         {"seeds", required_argument, NULL, 'n'},
         {"seconds", required_argument, NULL, 't'},
+        {"faults", required_argument, NULL, 'm'},
         {"jobs", required_argument, NULL, 'j'},
         {"until", required_argument, NULL, 'u'},
         {"plan", required_argument, NULL, 'p'},
@@ -91,6 +93,9 @@ static struct options parse_options(int argc, char **argv)
             break;
         case 't':
             options.batch.seconds = number_of(optarg, 1, INT32_MAX);
+            break;
+        case 'm':
+            options.batch.faults_min = number_of(optarg, 1, PLAN_FAULTS_MAX);
             break;
         case 'j':
             options.batch.jobs = number_of(optarg, 1, CHILDREN_MAX);

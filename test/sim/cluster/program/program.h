@@ -13,9 +13,10 @@
 enum { CHILDREN_MAX = 256 };
 
 struct batch_config {
-    uint64_t first;   /* seed */
-    uint64_t count;   /* of seeds */
-    uint64_t seconds; /* after which no further seed begins; 0: no limit */
+    uint64_t first;      /* seed */
+    uint64_t count;      /* of seeds */
+    uint64_t seconds;    /* after which no further seed begins; 0: no limit */
+    uint64_t faults_min; /* of a plan */
     uint64_t jobs;
     const char
         *until; /* a pattern: the first rule that matches ends the batch */
