@@ -96,6 +96,9 @@ int consensus_propose(struct node *node, const struct command *command,
     if (command_since(command->type) > node->machine.version) {
         return ERR_UNSUPPORTED;
     }
+    if (command->replica_count > 0 && parts_delay_command(node, command)) {
+        return ERR_BUSY;
+    }
     if (done != NULL) {
         proposal = mem_alloc(sizeof(*proposal));
         if (proposal == NULL) {

@@ -116,5 +116,6 @@ const struct part membership_part = {
     .state_restored = versions_follow,
     .may_be_member = hello_is_candidate,
     .expects_version = versions_expect,
+    .delays_command = replicas_are_misplaced,
     .continues = membership_continues,
     .is_bound = identity_bind};

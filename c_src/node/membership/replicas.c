@@ -122,6 +122,30 @@ uint64_t replicas_count_blocking(const struct node *node)
            count_inherited(node, id);
 }
 
+/* Only the leader knows of a removal, but a follower chooses the replicas when
+ * it claims a provisional sandbox. The first MARK makes all voters holders. */
+bool replicas_are_misplaced(const struct node *node,
+                            const struct command *command)
+{
+    const struct membership *now = consensus_membership(node);
+
+    if (command->type != COMMAND_CLAIM &&
+        (command->type != COMMAND_MARK ||
+         evicted_holders_group(&node->machine.registry).count > 0)) {
+        return false;
+    }
+    for (uint32_t i = 0; i < command->replica_count; i++) {
+        const uint64_t id = command->replicas[i];
+
+        if (id != DATABASE_REPLICA &&
+            (id == membership_leaving(node) ||
+             (membership_roles(now, id) & ROLE_VOTER) == 0)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 bool replicas_may_leave(struct node *node, uint64_t count)
 {
     struct member_change *change = &node->membership->change;

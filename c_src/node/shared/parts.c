@@ -199,6 +199,11 @@ bool parts_delay_creations(const struct node *node)
     RETURN_ANSWER(bool, false, delays_creations, node);
 }
 
+bool parts_delay_command(const struct node *node, const struct command *command)
+{
+    RETURN_ANSWER(bool, false, delays_command, node, command);
+}
+
 bool parts_delay_snapshot(struct node *node, uint64_t index)
 {
     RETURN_ANSWER(bool, false, delays_snapshot, node, index);

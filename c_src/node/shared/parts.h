@@ -124,6 +124,9 @@ struct part {
     /* Returns whether this leader is about to set a new cluster's first epoch,
      * which a creation would prevent. */
     bool (*delays_creations)(const struct node *node);
+    /* Returns whether this leader must not propose the command now. */
+    bool (*delays_command)(const struct node *node,
+                           const struct command *command);
     /* Returns whether the disk still lacks an effect of the log up to `index`.
      * After a snapshot, a restart no longer applies those entries. */
     bool (*delays_snapshot)(struct node *node, uint64_t index);
@@ -178,6 +181,8 @@ bool parts_keep_loaded(const struct node *node, const struct sandbox *sandbox);
 enum majority parts_majority(const struct node *node);
 bool parts_expect_version(const struct node *node, uint32_t version);
 bool parts_delay_creations(const struct node *node);
+bool parts_delay_command(const struct node *node,
+                         const struct command *command);
 bool parts_delay_snapshot(struct node *node, uint64_t index);
 bool parts_are_hearing(const struct node *node, uint64_t id);
 bool parts_continue(const struct node *node, uint64_t cluster);
