@@ -8,6 +8,7 @@
  * the membership, and to keep its own faults within a minority. */
 #include "etf/term.h"
 #include "node/consensus/consensus.h"
+#include "node/membership/internal.h"
 #include "sim/cluster/world.h"
 
 enum { PATIENCE_MS = 6000, PAUSE_MS = 200, GATE_MS = 12000, TEXT_SIZE = 128 };
@@ -256,11 +257,34 @@ static void lose_disk(struct host *host)
     }
 }
 
+/* A member that was down, or suspects a clone, reports an old copy only later.
+ */
+static bool is_known_to_all(const struct host *host)
+{
+    FOREACH_MEMBER_HOST (other) {
+        if (other->is_in_service && other->node == NULL) {
+            return false;
+        }
+        for (size_t i = 0; other->node != NULL && i < MEMBERS_MAX; i++) {
+            const struct peer_progress *known =
+                &other->node->membership->progress.peers[i];
+
+            if (known->instance == host->node->self->instance &&
+                known->stored > host->node->membership->progress.start &&
+                known->run != host->node->membership->progress.run &&
+                members_by_id(&other->node->members, host->member_id) != NULL) {
+                return false;
+            }
+        }
+    }
+    return true;
+}
+
 void operator_repair(struct host *host)
 {
     while (!host->is_damaged && !host->has_refused &&
            (host->node == NULL || !host->node->is_ready ||
-            !are_replicas_complete())) {
+            !is_known_to_all(host) || !are_replicas_complete())) {
         operator_pause("a member that has gone back");
     }
     if (host->is_damaged || host->has_refused) {

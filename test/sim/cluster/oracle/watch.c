@@ -15,6 +15,8 @@
 #include <string.h>
 
 enum { COMPARE_EVERY = 32, DIGESTS = 1024, BYTES_MAX = 16 << 20 };
+/* From command/snapshot_record.h, whose names clash with those of the store. */
+enum { END_RECORD = 6, OUTCOMES_RECORD = 8, OUTCOME_SIZE = 19 };
 
 /* Of the present process of a member. */
 static struct process {
@@ -121,6 +123,21 @@ static void number_workers(const struct registry *registry)
     }
 }
 
+/* How outcomes are split into records depends on the size of their table, and
+ * so does the count in the last record. */
+static uint64_t sum_of_record(struct bytes record)
+{
+    uint64_t sum = 0;
+
+    if (record.data[0] != OUTCOMES_RECORD) {
+        return record.data[0] == END_RECORD ? 0 : crc32c(0, record);
+    }
+    for (size_t at = 1; at < record.size; at += OUTCOME_SIZE) {
+        sum += crc32c(0, bytes_of(record.data + at, OUTCOME_SIZE));
+    }
+    return sum;
+}
+
 /* The records of a snapshot come in any order, so their hashes are added. */
 static uint64_t sum_of(struct command_machine *machine)
 {
@@ -136,7 +153,7 @@ static uint64_t sum_of(struct command_machine *machine)
     ensure(snapshot.is_whole);
     cursor = cursor_of(buf_bytes(&snapshot.bytes));
     while (cursor_block(&cursor, &record) == 0) {
-        sum += crc32c(0, record);
+        sum += sum_of_record(record);
     }
     command_snapshot_close(&snapshot);
     return sum;
