@@ -223,6 +223,12 @@ static bool is_to_wait(struct node *node, const struct remains *remains)
                                                  : STALLED_MS)) {
         return true;
     }
+    /* Only the log tells which states need it, and it is about to get that. */
+    if (member_leaves(node->self) && !node->is_ready &&
+        membership_has_staying_majority(node) &&
+        node->now_ms - stopping->since_ms < STALLED_MS) {
+        return true;
+    }
     return is_needed_by_workers(node, &remains->dependents) ||
            (stopping->remaining > 0 &&
             node->now_ms - stopping->progress_ms < STALLED_MS);
