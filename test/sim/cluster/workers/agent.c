@@ -71,7 +71,7 @@ static void kill_leased(struct agent *agent, uint64_t incarnation)
     FOREACH_COUNTER(counter, agent)
     {
         if (counter->row.exists && counter->row.is_available &&
-            !counter->row.is_stopping) {
+            counter->row.child != 0 && !counter->row.is_stopping) {
             agent->outlived = incarnation;
         } else if (counter->row.exists) {
             table_take(&counter->row);
