@@ -7,7 +7,7 @@
 #include "registry/conflict_copies.h"
 #include "registry/kept_states.h"
 #include "registry/releases.h"
-#include "sim/cluster/oracle/oracle.h"
+#include "sim/cluster/values.h"
 
 #include <stdarg.h>
 
@@ -105,15 +105,6 @@ void remedies_attend(size_t id)
     }
 }
 
-static void erase_state(size_t id)
-{
-    struct access *access = history_begin(ACCESS_DELETE, id);
-
-    /* The call also succeeds if the state is no longer on the list. */
-    ask("quorum_manager:erase_states", "[[\"%s\"]]", id_name(id));
-    history_end(access, ACCESS_UNKNOWN);
-}
-
 /* docs/operations/recovery.md: "Lost evicted sandboxes". */
 static void adopt_states(void)
 {
@@ -124,9 +115,6 @@ static void adopt_states(void)
 
         if (record != NULL && kept_is_adopted(record)) {
             (void)(id_is_sandbox(id) ? users_try(id) : holders_try(id));
-        } else if (kept_state(registry(), key) != NULL &&
-                   id_may_be_deleted(id)) {
-            erase_state(id);
         } else if (kept_state(registry(), key) != NULL) {
             ask("quorum_manager:adopt_states", "[[\"%s\"]]", id_name(id));
         }
