@@ -190,13 +190,14 @@ void operator_add_voter(struct host *host)
 }
 
 /* An automatic cluster may refuse for as long as it has no successor. */
-static bool remove_voter(const struct host *host, uint64_t id)
+static bool remove_voter(struct host *host, uint64_t id)
 {
     char text[TEXT_SIZE];
 
     (void)snprintf(text, sizeof(text), "[%s, #{timeout => 5000}]", host->name);
     for (size_t attempts = 0; is_voter(id); attempts++) {
         if (world.shape.is_automatic && attempts == 3) {
+            host->unwanted_id = id;
             return false;
         }
         (void)operator_ask(NULL, "quorum_manager:remove_member", text);

@@ -173,8 +173,24 @@ static void replace_stranded_members(void)
     }
 }
 
+/* A member that an operator has removed doesn't rejoin while it runs. */
+static void restart_removed_members(void)
+{
+    const struct host *leader = members_settled_leader();
+
+    FOREACH_MEMBER_HOST (host) {
+        if (leader != NULL && host->node != NULL &&
+            host->member_id == host->unwanted_id &&
+            members_by_id(&leader->node->members, host->member_id) == NULL) {
+            host->unwanted_id = 0;
+            member_crash(host, 0);
+        }
+    }
+}
+
 void remedies_apply(void)
 {
+    restart_removed_members();
     upgrade_finish();
     replace_stranded_members();
     provide_successor();

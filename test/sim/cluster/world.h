@@ -87,6 +87,7 @@ struct host {
     struct settings settings;
     struct node *node;
     uint64_t member_id;   /* of the member on its disk; 0: the disk is empty */
+    uint64_t unwanted_id; /* whose removal has timed out, and may still end */
     bool is_in_service;   /* its member is started whenever it doesn't run */
     bool is_initial;      /* its disk is that of an initial voter */
     bool is_damaged;      /* its disk has to be replaced */
