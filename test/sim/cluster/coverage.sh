@@ -31,7 +31,8 @@ awk -F: '{
     END { for (f in all) printf "%-28s %3d %% of %5d lines\n", f, 100 * run[f] / all[f], all[f] }' \
     "$lines" | sort
 
-if grep -E "^c_src/node/[^:]*:[0-9]+:0: .*$deletes" "$lines"; then
+# Erasing needs a state whose entry is lost, which only the simulator of eviction produces.
+if grep -E "^c_src/node/[^:]*:[0-9]+:0: .*$deletes" "$lines" | grep -v DELETION_ERASED; then
     echo "coverage: no seed has reached these deletions"
     exit 1
 fi
