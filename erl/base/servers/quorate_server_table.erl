@@ -10,7 +10,8 @@
 -module(quorate_server_table).
 -compile({no_auto_import, [now/0]}).
 
--export([new/0, add/2, delete/1, forget/2, put_empty/2, empty/1, put_wait/2, wait/1]).
+-export([new/0, add/2, delete/1, forget/2, put_empty/2, empty/1, ended/1, put_wait/2,
+         wait/1]).
 -export([put_passed/2, passed/2, put_firing/2, process/1, has_crashed/1, use/2, uses/0]).
 -export([put_options/3, reclaimable/0]).
 -export([scope/0, adopt_scope/1, put_scope/2, scope_users/1, delete_scope/1, has_flag/1]).
@@ -99,6 +100,11 @@ put_empty(Id, IsEmpty) ->
 -spec empty([quorate:id()]) -> [quorate:id()].
 empty(Ids) ->
     [Id || Id <- Ids, #row{is_empty = true} <- ets:lookup(?TABLE, Id)].
+
+%% @doc Returns those of the ids whose servers don't run here.
+-spec ended([quorate:id()]) -> [quorate:id()].
+ended(Ids) ->
+    [Id || Id <- Ids, not ets:member(?TABLE, Id)].
 
 %% @doc Publishes how many messages may wait inside an isolated server (quorate_server_max_queue).
 -spec put_passed(quorate:id(), non_neg_integer()) -> ok.

@@ -65,10 +65,16 @@ with_state(Rows) ->
     Running = maps:groups_from_list(fun(#{pid := Pid}) -> node(Pid) end, fun(#{id := Id}) -> Id end,
                                     [Row || #{pid := Pid} = Row <- Rows, is_pid(Pid)]),
     Until = quorate_deadline:in(?ASK_MS),
-    Requests = [quorate_remote:request(Node, quorate_server_table, empty, [Ids], ?ASK_MS)
-                || {Node, Ids} <- maps:to_list(Running)],
-    Empty = lists:append([empty(Request, Until) || Request <- Requests]),
-    [Id || #{id := Id} = Row <- Rows, not has_only_ids(Row)] -- Empty.
+    Empty = ask(empty, Running, Until),
+    %% A server that has ended since the listing may have been deleted.
+    Deleted = [Id || Id <- ask(ended, Running, Until), is_deleted(Id)],
+    [Id || #{id := Id} = Row <- Rows, not has_only_ids(Row)] -- (Empty ++ Deleted).
+
+is_deleted(Id) ->
+    case quorate_server_view:read(Id, ?ASK_MS) of
+        {ok, #{value := Value}} -> Value =:= undefined;
+        {error, _} -> false
+    end.
 
 has_only_ids(#{long_request_ids := true, id := Id}) ->
     case quorate_server_view:read(Id, ?ASK_MS) of
@@ -78,7 +84,12 @@ has_only_ids(#{long_request_ids := true, id := Id}) ->
 has_only_ids(#{}) ->
     false.
 
-empty(Request, Until) ->
+ask(Function, Running, Until) ->
+    Requests = [quorate_remote:request(Node, quorate_server_table, Function, [Ids], ?ASK_MS)
+                || {Node, Ids} <- maps:to_list(Running)],
+    lists:append([await(Request, Until) || Request <- Requests]).
+
+await(Request, Until) ->
     try quorate_remote:await(Request, quorate_deadline:left(Until))
     catch _:_ -> []
     end.

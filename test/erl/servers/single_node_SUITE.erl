@@ -22,7 +22,8 @@ groups() ->
              no_exit_reason_deletes, sleeps_when_idle, request_ids, request_ids_are_bounded,
              a_failed_call_leaves_no_request_id, writes_to_a_sleeping_server,
              later_replies, state_that_cannot_be_saved, versions, options_follow_the_code, actions,
-             deleting_and_listing, deadlocks, a_held_reply_is_no_deadlock, flood, wrong_arguments,
+             deleting_and_listing, listing_before_the_removal,
+             deadlocks, a_held_reply_is_no_deadlock, flood, wrong_arguments,
              plain_messages, sandboxes, failed_starts, checkpoints_and_sleep,
              a_checkpoint_follows_new_options, the_creator_reaches_a_sandbox,
              the_caller_reaches_a_server, states, names, restart_of_the_application,
@@ -350,6 +351,23 @@ deleting_and_listing(Config) -> on_node(Config, fun() ->
     Pid ! go,
     ?assertEqual([ok, {ok, 1}], results(Calls)),
     ?assertEqual([b], saved("é"))
+end).
+
+%% The agent forgets an ended server before the cluster hears of it. This stops between the two.
+listing_before_the_removal(Config) -> on_node(Config, fun() ->
+    {ok, 1} = call(1, {add, a}),
+    Server = monitor(process, pid(1)),
+    {group_leader, Leader} = process_info(pid(1), group_leader),
+    ok = sys:suspend(quorate_agent),
+    Keys = try
+               {ok, [a]} = run(1, fun(_, Items) -> {delete, Items} end),
+               receive {'DOWN', Server, _, _, _} -> ok end,
+               ok = quorate_server_table:forget(id(1), Leader),
+               quorate_server:keys(ct_server)
+           after
+               sys:resume(quorate_agent)
+           end,
+    ?assertEqual({ok, []}, Keys)
 end).
 
 deadlocks(Config) -> on_node(Config, fun() ->
