@@ -15,6 +15,9 @@ enum {
     STARTS_MAX = 4096,
     /* A worker that has just woken up may not have answered yet. */
     THAW_MS = 500,
+    /* hosts.md: "its connection to that member fails in the last half second".
+     */
+    UNNOTICED_MS = 500,
 };
 
 static struct {
@@ -82,7 +85,8 @@ void owners_start(const struct counter *counter)
 void owners_check_kill(const struct host *worker)
 {
     tally(TALLY_OF_KILLS);
-    if (world.now_ms > worker->thawed_ms + THAW_MS) {
+    if (world.now_ms > worker->thawed_ms + THAW_MS &&
+        !net_has_just_stalled(worker, world.current, UNNOTICED_MS)) {
         world_fail("healthy worker killed", "%s kills %s", world.current->name,
                    worker->name);
     }

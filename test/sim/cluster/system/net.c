@@ -66,6 +66,7 @@ struct peers {
 /* One direction between two hosts. */
 static struct route {
     struct rng rng;
+    uint64_t stalled_since_ms;
     uint64_t stalled_until_ms;
 } routes[HOSTS][HOSTS];
 static uint64_t frame_count;
@@ -99,9 +100,23 @@ void net_begin(void)
 
 void net_stall(const struct host *from, struct host *to, uint32_t ms)
 {
-    route_of(from, to)->stalled_until_ms = world.now_ms + ms;
+    struct route *route = route_of(from, to);
+
+    if (world.now_ms >= route->stalled_until_ms) {
+        route->stalled_since_ms = world.now_ms;
+    }
+    route->stalled_until_ms = world.now_ms + ms;
     host_wake(to, world.now_ms + ms);
     delays_excuse(ms);
+}
+
+bool net_has_just_stalled(const struct host *from, const struct host *to,
+                          uint32_t within_ms)
+{
+    const struct route *route = route_of(from, to);
+
+    return world.now_ms < route->stalled_until_ms + world.shape.latency_ms &&
+           world.now_ms < route->stalled_since_ms + within_ms;
 }
 
 void net_repair(void)

@@ -59,6 +59,8 @@ bool net_is_linked(const struct host *a, const struct host *b);
 /* Ends the link between two hosts. What is under way may be lost. */
 void net_break(struct host *a, struct host *b);
 void net_stall(const struct host *from, struct host *to, uint32_t ms);
+bool net_has_just_stalled(const struct host *from, const struct host *to,
+                          uint32_t within_ms);
 void net_repair(void);
 uint64_t net_frame_count(void);
 struct host *net_host_of(const struct peer *peer); /* at the other end */
