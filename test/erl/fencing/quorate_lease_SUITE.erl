@@ -320,7 +320,8 @@ unused_grant_is_no_hung_worker(_) ->
 old_probe_cancels_a_new_attach(_) ->
     {_, Asking} = quorate_lease:step({member_ready, ?OTHER}, 600, attached()),
     I = quorate_lease:incarnation(Asking),
-    {Effects, Left} = quorate_lease:step({probe, #{incarnation => I, member => ?OTHER}}, 610, Asking),
+    Probe = {probe, #{incarnation => I, member => ?OTHER}},
+    {Effects, Left} = quorate_lease:step(Probe, 610, Asking),
     ?assertMatch([{left, ?OTHER, I}, {monitor, ?OWN}, {attach, ?OWN, I, 610}], Effects),
     ?assertEqual({[], Left}, quorate_lease:step({attached, body(Left, 600, 7)}, 611, Left)).
 
