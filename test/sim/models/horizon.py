@@ -12,7 +12,8 @@
 Each member is away for any time, and writes arrive at any time.
 
 In a second model the files of one holder go back to a time before the removal. A holder that is
-behind the horizon of another holder gives up permanently. Until then no member pulls from it."""
+behind the horizon of another holder gives up permanently. Until then no member pulls from it.
+A member can also become a holder, by FORCE, while the deletion of its items is still waiting."""
 import sys
 from collections import namedtuple
 from functools import cache
@@ -136,7 +137,8 @@ def wrong(s, _broken):
 # The removal is buried. A store is None once its member has given up.
 Back = namedtuple("Back", "stores reports has_gone_back problem",
                   defaults=((Store(TOMBSTONE),) * 3, (ENTRY,) * 3, False, None))
-BACK_BROKEN = ("holder_behind_the_horizon_stays", "holder_behind_a_report_gives_up", "pull_from_behind_the_horizon")
+BACK_BROKEN = ("holder_behind_the_horizon_stays", "holder_behind_a_report_gives_up", "pull_from_behind_the_horizon",
+               "wiped_holder_gives_up")
 
 
 def put(values, i, value):
@@ -147,10 +149,14 @@ def back_steps(s, broken):
     present = [i for i in range(3) if s.stores[i]]
     if not s.has_gone_back:
         yield "the files of 0 go back", s._replace(stores=put(s.stores, 0, Store(ENTRY)), has_gone_back=True)
+        # The others have joined it by a move, and so have done a round.
+        if s.stores[0] == Store(TOMBSTONE) and s.reports[1:] == (LATER, LATER):
+            yield "0 deletes its items", s._replace(stores=put(s.stores, 0, Store(NONE, NONE, TOMBSTONE)))
     for i, j in permutations(present, 2):
         own, other = s.stores[i], s.stores[j]
         bound = other.synced if broken == "holder_behind_a_report_gives_up" else other.horizon
-        if bound > own.synced and broken != "holder_behind_the_horizon_stays":
+        reached = own.synced if broken == "wiped_holder_gives_up" else max(own.synced, own.horizon)
+        if bound > reached and broken != "holder_behind_the_horizon_stays":
             is_right = i == 0 and s.has_gone_back
             yield f"{i} gives up", s._replace(stores=put(s.stores, i, None),
                                               problem=None if is_right else "an intact holder is excluded")

@@ -76,13 +76,15 @@ static void end_source(struct node *node, int rv)
 
 /* Returns whether this holder's files were replaced by older files. The horizon
  * is the lowest `synced` version that the holders have reported, so otherwise
- * no holder can be behind it. */
+ * no holder can be behind it. But a wipe may have waited until this member was
+ * a holder. It resets `synced`, and leaves a horizon above the last report. */
 static bool has_gone_back(const struct node *node, uint64_t horizon)
 {
     const struct holder *holder = &node->states->holder;
+    const struct entry_progress own = entry_db_status(holder->db).head.progress;
 
     return evicted_set_has(&holder->round.holders, node->self->id) &&
-           horizon > entry_db_status(holder->db).head.progress.synced;
+           horizon > u64_max(own.synced, own.horizon);
 }
 
 static void confirmed(struct node *node, struct entry_call *call,
