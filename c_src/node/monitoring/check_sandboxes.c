@@ -62,6 +62,19 @@ void check_worker_hung(const struct node *node, struct findings *findings)
     }
 }
 
+void check_provisional_waiting(const struct node *node,
+                               struct findings *findings)
+{
+    const struct agent *agent;
+    size_t position = 0;
+
+    while ((agent = agents_next(node, &position)) != NULL) {
+        if (node->now_ms < agent->offers_until_ms) {
+            findings_add(findings, agent->worker, "%s", "");
+        }
+    }
+}
+
 void check_worker_name_in_use(const struct node *node,
                               struct findings *findings)
 {

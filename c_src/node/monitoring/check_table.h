@@ -403,6 +403,12 @@
           "member, unless `on_hung_worker` forbids it. Its sandboxes "         \
           "start elsewhere.",                                                  \
           "Kill the worker, and look for native code that blocks schedulers.") \
+    CHECK(provisional_waiting, MEMBER, WARNING, 15000,                         \
+          "This worker runs a sandbox that was started without a majority, "   \
+          "but is full or cordoned, or has the wrong release.",                \
+          "The sandbox stays provisional, and can't save its state.",          \
+          "Move another sandbox away from that worker, or uncordon it. A "     \
+          "restart of the worker loses that state.")                           \
     CHECK(scheduler_offline, MEMBER, WARNING, 0,                               \
           "`schedulers_online` of this worker was lowered to 1 while "         \
           "Quorate runs.",                                                     \

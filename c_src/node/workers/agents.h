@@ -57,10 +57,12 @@ struct agent {
     uint64_t probed_ms;     /* first unanswered probe; 0: none */
     uint64_t probe_sent_ms; /* last probe */
     struct silence_watch silence;
-    uint64_t sign_ms;    /* last sign of life, without pauses of this member */
-    uint64_t acked;      /* bytes acknowledged by its TCP */
-    uint64_t acked_ms;   /* last growth of `acked` */
-    bool is_fenced;      /* its lease is over; available sandboxes may run */
+    uint64_t sign_ms;  /* last sign of life, without pauses of this member */
+    uint64_t acked;    /* bytes acknowledged by its TCP */
+    uint64_t acked_ms; /* last growth of `acked` */
+    bool is_fenced;    /* its lease is over; available sandboxes may run */
+    /* Until then it counts as offering a provisional sandbox. */
+    uint64_t offers_until_ms;
     bool is_hung;        /* reported as hung, until renewed */
     bool is_renew_due;   /* kept alive since the last renewal */
     bool asks_extension; /* the keep-alive with `clock` has asked for: */

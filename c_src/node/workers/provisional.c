@@ -34,6 +34,7 @@
 
 enum {
     STRAYS_MAX = 4096,
+    OFFER_MS = 2000, /* an agent repeats its offers four times as often */
     IDS_SIZE_MAX = 512 * 1024, /* bytes; twice the size of 1,000 ids */
     ARGUMENTS = 3, /* arguments of create_sandbox: id, specification, options */
     ARGUMENTS_SIZE_MAX =
@@ -447,7 +448,7 @@ static void decide(struct node *node, const struct agent *agent,
 
 void provisional_offer(struct node *node, struct link *link, struct bytes body)
 {
-    const struct agent *agent = agents_find(node, link->inbox_peer.name);
+    struct agent *agent = agents_find(node, link->inbox_peer.name);
     struct evicted_report report = {
         .raw = body, .is_repeated = true, .handle = decide};
     struct offer offer;
@@ -461,6 +462,7 @@ void provisional_offer(struct node *node, struct link *link, struct bytes body)
         !access_allows_pid(node, link, offer.pid, "offer")) {
         return;
     }
+    agent->offers_until_ms = node->now_ms + OFFER_MS;
     report.id = offer.id;
     if (!evicted_reports_defer(node, agent, &report)) {
         decide(node, agent, body);

@@ -10,6 +10,7 @@
 #include "sim/cluster/values.h"
 
 #include <stdarg.h>
+#include <string.h>
 
 enum { TEXT_SIZE = 128 };
 
@@ -59,6 +60,24 @@ static bool has_missed_recovery(const struct host *host)
 
     return world.is_recovered && leader != NULL &&
            !membership_continues(leader->node, worker_cluster(host));
+}
+
+/* The remedy of `provisional_waiting`, which must report such a worker. */
+static void make_room(const struct host *host, size_t id)
+{
+    const struct sandbox *record =
+        registry_sandbox(registry(), bytes_of_string(id_name(id)));
+    const struct worker *worker = record != NULL ? record->worker : NULL;
+
+    if (worker != NULL && bytes_is(worker->name, host->name) &&
+        worker->sandbox_count >= worker->sandboxes_max &&
+        worker_has_provisional(host) &&
+        strstr((const char *)operator_ask(
+                   NULL, "health_checker:perform_health_check", "[]")
+                   ->text.data,
+               "provisional_waiting") != NULL) {
+        ask("quorate:sleep", "[\"%s\"]", id_name(id));
+    }
 }
 
 static void open_worker(struct host *host)
@@ -198,6 +217,9 @@ void remedies_apply(void)
     FOREACH_WORKER_HOST(host)
     {
         open_worker(host);
+        for (size_t id = 0; id < id_count(); id++) {
+            make_room(host, id);
+        }
     }
     for (size_t id = 0; id < id_count(); id++) {
         remedies_attend(id);

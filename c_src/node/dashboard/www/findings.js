@@ -25,6 +25,7 @@ const CHECKS = {
   disk_filling: ['The disk of NODE is almost full'],
   clock_differs: ['The clock of NODE differs', null, 'timedatectl'],
   worker_silent: ['Worker NODE doesn’t answer', 'workers', 'quorate workers'],
+  provisional_waiting: ['A sandbox on NODE can’t save', 'workers', 'quorate workers'],
   worker_hung: ['Worker NODE hangs', 'workers', 'quorate workers'],
   drain_stuck: ['The drain of NODE is stuck', 'workers', 'quorate workers',
     'quorate worker uncordon NODE'],

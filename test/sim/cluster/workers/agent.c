@@ -409,6 +409,17 @@ const struct host *worker_silent_member(const struct host *host, uint64_t ms)
     return &world.hosts[lease->member - 1];
 }
 
+bool worker_has_provisional(const struct host *host)
+{
+    FOREACH_COUNTER(each, agent_of(host))
+    {
+        if (each->row.exists && each->row.epoch == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
 uint32_t worker_release_number(const struct host *host)
 {
     return agent_of(host)->release;
