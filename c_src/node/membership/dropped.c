@@ -190,6 +190,15 @@ void dropped_tick(struct node *node)
     if (consensus_leader(node) != 0) {
         dropped->led_until_ms = node->now_ms + THERE_MS;
     }
+    /* A copy from before its admission has nothing that a recovery could need.
+     * It still asks for admission, so the leader would take it in and drop it
+     * again and again, each time before it could invite it. */
+    if (node->membership->is_outdated && membership_is_waiting(node) &&
+        voters_admit_this_member(node) && !node->is_stopping &&
+        !node->is_leaving && node->now_ms >= dropped->again_ms) {
+        (void)dropped_rejoin(node, "its data directory is an old copy");
+        return;
+    }
     /* It may be dropped before the leader invites it, and nobody would say. */
     if (node->membership->is_outdated && dropped->again_ms == 0 &&
         !dropped->is_expelled && voters_admit_this_member(node)) {
