@@ -383,6 +383,12 @@ static int receive_descriptor(struct node *node, struct link *link,
     /* This comes first because it can change the link's role: a lost member
      * that returns with its disk becomes a member again. */
     directory_take_back(node, link, &descriptor);
+    /* A peer that this member asked for admission may not be a member. It would
+     * be welcomed, and never learn that it was removed. */
+    if (is_hello && link->role == ROLE_MEMBER &&
+        !hello_is_candidate(node, link)) {
+        links_set_role(node, link);
+    }
     /* This precedes any answer because it decides whether the peer may learn
      * our cluster version, which a peer of another cluster might adopt. */
     versions_greeted(node, link, descriptor.cluster);
