@@ -60,6 +60,9 @@ void entry_rounds_event(struct node *node, const struct command_event *event);
 void entry_rounds_again(struct node *node);
 /* Returns how many evicted sandboxes a member that is behind has to check. */
 uint64_t entry_rounds_lag(const struct node *node);
+/* Returns how many of its evicted states this member couldn't compare in the
+ * last round, because it didn't reach a majority of their replicas. */
+uint64_t entry_rounds_unreached(const struct node *node);
 /* Returns whether this standby has all evicted sandboxes, except for what it
  * could get during a takeover. */
 bool entry_rounds_are_prepared(const struct node *node);

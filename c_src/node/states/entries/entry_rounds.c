@@ -390,6 +390,11 @@ uint64_t entry_rounds_lag(const struct node *node)
                : 0;
 }
 
+uint64_t entry_rounds_unreached(const struct node *node)
+{
+    return takes_part(node) ? node->states->holder.round.last.unreached : 0;
+}
+
 bool entry_rounds_are_prepared(const struct node *node)
 {
     return entry_holders(node)->count == 0 ||

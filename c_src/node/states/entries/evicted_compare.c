@@ -144,6 +144,7 @@ static void plan(struct node *node, const struct entry *entry,
         one->is_replica = evicted_set_has(set, node->self->id);
         if (!sources.are_reachable) {
             leave(&holder->compare, one, 0);
+            holder->compare.unreached += one->is_replica;
         }
     }
 }
@@ -474,6 +475,7 @@ void evicted_compare_turn(struct node *node)
     } else if (compare->page != NULL || compare->has_more) {
         ask(node, compare);
     } else {
+        node->states->holder.round.last.unreached = compare->unreached;
         entry_round_end(node, compare->rv, compare->failed_sets);
     }
 }

@@ -341,6 +341,7 @@ struct states_lag catch_up_lag(const struct node *node)
         count = count < up->failed_before ? count : up->failed_before;
     }
     count = u64_max(count, up->loaded_count + entry_rounds_lag(node));
+    count = u64_max(count, entry_rounds_unreached(node));
     count = u64_max(count, up->recheck_ms != 0);
     return (struct states_lag){.count = count < stored ? count : stored,
                                .has_stale = up->has_stale};

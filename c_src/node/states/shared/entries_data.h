@@ -61,6 +61,7 @@ struct round_result {
     int rv;
     uint64_t epoch; /* at its beginning */
     uint64_t failed_sets;
+    uint64_t unreached; /* see entry_rounds_unreached() */
     uint64_t took_ms;
     uint64_t ended_ms;
 };
@@ -137,6 +138,7 @@ struct evicted_compare {
     struct compare_page *page;
     struct id_buf after;
     uint64_t failed_sets;
+    uint64_t unreached;
     uint64_t stored_ms;
     uint32_t serial; /* of the page */
     uint32_t storing;
