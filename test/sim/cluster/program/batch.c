@@ -12,7 +12,8 @@ enum {
     GROUPS_MAX = 64, /* further rules are printed, but not grouped */
     EXAMPLES_MAX = 8,
     REPEAT_EVERY = 100,
-    TALLY_SEEDS_MIN = 150, /* enough for everything to occur */
+    TALLY_SEEDS_MIN = 300,   /* enough for nearly everything to occur */
+    REPLAY_SEEDS_MIN = 3000, /* few seeds replay a move */
 };
 
 struct group {
@@ -119,7 +120,8 @@ static bool print_tallies(void)
 
     for (int i = 0; i < TALLIES; i++) {
         printf("%10" PRIu64 " %s\n", batch.tallies[i], texts[i]);
-        has_all &= batch.tallies[i] > 0;
+        has_all &= batch.tallies[i] > 0 || (i == TALLY_OF_REPLAYED_MOVES &&
+                                            batch.seeds < REPLAY_SEEDS_MIN);
     }
     return has_all;
 }
