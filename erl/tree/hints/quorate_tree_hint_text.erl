@@ -234,7 +234,8 @@ change(interrupted_work, #{effect := {starts, server}}) ->
 change(interrupted_work, _) ->
     ["Note in the state that the work is running, until it reports its end with a call or a plain "
      "message. Call ", after_start, " in init. In ", on_started, ", start the work again if the "
-     "state shows that it was running. It has to be safe to repeat."];
+     "state shows that it was running. It has to be safe to repeat. A DOWN or EXIT with the reason "
+     "interrupted arrives before that message, so its clause must not clear that note."];
 change(local_storage, _) ->
     "Keep that data in the server's state, or in a database.";
 change(called_by_pid, _) ->
@@ -317,7 +318,9 @@ change(ignored_down, _) ->
 change(state_from_database, #{module := Name}) ->
     ["Only if the database holds the whole state, mark the server as fresh with ", {fresh, Name},
      ": nothing of it is saved then, not even timers. An ETS table is no such database. Otherwise "
-     "call ", after_start, " in init, and load the stored fields again in ", on_started, "."].
+     "call ", after_start, " in init, and load the stored fields again in ", on_started, ". They "
+     "may then have the change of an interrupted call, which the other fields lack. So store with "
+     "each change whatever prevents its repetition, such as the phase of a game."].
 
 %% What leads to an effect may also start children, which a restore may not start again.
 children() -> " Guard only the effect: keep each start_child and start_link outside the guard.".

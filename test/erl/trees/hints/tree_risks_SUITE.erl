@@ -88,7 +88,7 @@ work(Config) -> on_node(Config, fun() ->
     run(fun() -> gen_server:start(ct_plant, 0, []) end),
     says(interrupted_work, ["no child of its tree"]),
     start(init(fun() -> ct_watched:once(fun() -> spawn(Wait) end) end)),
-    says(interrupted_work, ["Seen in init"])
+    says(interrupted_work, ["Seen in init", "arrives before that message"])
 end).
 
 %% Each start repeats the work of `init'.
@@ -126,7 +126,8 @@ end).
 reads_of_a_start(Config) -> on_node(Config, fun() ->
     Read = fun() -> ?QUERIES:all(lobby, query, []) end,
     start(fun() -> Read(), #{page => self()} end),
-    says(state_from_database, ["reads from the database", "Seen in init", "after_start"]),
+    says(state_from_database, ["reads from the database", "Seen in init", "after_start",
+                               "change of an interrupted call"]),
     start(init(fun() -> Read(), on_start(Read) end)),
     is_silent(),
     start(init()),
