@@ -79,7 +79,7 @@ void check_no_quorum(const struct node *node, struct findings *findings)
     if (consensus_can_write(node) || membership_is_waiting(node)) {
         return;
     }
-    if (node->monitoring->is_expelled) {
+    if (node->monitoring->is_expelled && !membership_is_outdated(node)) {
         findings_add(findings, node->self->name, "%s",
                      "it was removed from the cluster, so stop it or its "
                      "node, and don't start a recovery");

@@ -64,7 +64,7 @@ struct monitoring {
     struct alerting *alerting; /* NULL: no receiver is set */
     struct capacity capacity;
     struct error_rates error_rates;
-    bool is_expelled; /* a member has said that this one was removed */
+    bool is_expelled; /* this member was removed, or is outdated */
 };
 
 extern const struct metric monitoring_metrics[];

@@ -107,7 +107,7 @@ struct part {
     int (*sandbox_replaced)(struct node *node, const struct sandbox *was);
 
     /* members_changed: the set of members is another one. expelled: this member
-     * was removed from it. */
+     * was removed from it, or is outdated. */
     void (*members_changed)(struct node *node);
     void (*expelled)(struct node *node);
 

@@ -122,6 +122,10 @@ three_volumes_of_different_times(Config) ->
     start(T, C),
     [ok = await_log(T, M, "event=outdated") || M <- [A, B]],
     ?awaitMatch(true, has_finding(T, C, member_outdated)),
+    %% Nobody has removed it, and only a recovery helps.
+    ?awaitMatch(true, has_finding(T, A, no_quorum)),
+    {_, Health, _} = cli(T, A, ["health"]),
+    ?assertEqual(nomatch, re:run(Health, "was\\s+removed"), Health),
     [?assertMatch({error, _}, ask(T, M, {quorate, sandbox}, [hd(Deleted), #{timeout => 500}]))
      || M <- Members],
     [kill(T, M) || M <- Members],
