@@ -22,7 +22,7 @@ all() ->
      latest_goes_on, one_of_two_workers, two_minorities, owner_elsewhere, outlives_a_stop,
      strong_ones_are_not_started, start_that_fails, start_that_takes_too_long,
      member_is_started_again, ends_with_its_agent, offer_takes_nothing_over, journals_show_it,
-     erased_just_after_the_outage].
+     erased_just_after_the_outage, a_cordoned_worker_is_reported].
 
 init_per_suite(Config) -> ct_partitioned:start(Config).
 
@@ -341,3 +341,20 @@ journals_show_it(Config) ->
     ?assertEqual({0, <<"ok">>}, {Status, Verdict}),
     ?assertMatch(#{<<"violation">> := 0, <<"late">> := 0}, Found),
     ?assert(Provisional >= 12).
+
+a_cordoned_worker_is_reported(Config) ->
+    Id = <<"cordoned">>,
+    #{node := Name} = A = worker(Config, "a", 1),
+    ok = ask(Config, quorate, cordon, [Name]),
+    ok = cut(Config),
+    Pid = provisional(A, Id),
+    ok = count(A, Pid, 3),
+    ok = heal(Config),
+    Waiting = fun() ->
+        #{findings := Findings} = ask(Config, health_checker, perform_health_check, []),
+        [Finding || #{name := provisional_waiting} = Finding <- Findings]
+    end,
+    quorate_ct:await(reported, fun() -> Waiting() =/= [] end, ?WAIT_MS),
+    ok = ask(Config, quorate, uncordon, [Name]),
+    ?assertMatch(#{pid := Pid}, later(Config, Id, 0)),
+    ?awaitMatch([], Waiting()).
