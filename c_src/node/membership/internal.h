@@ -268,13 +268,13 @@ void member_change_voters(struct node *node,
 
 /* --- replicas.c ----------------------------------------------------------- */
 
-/* Returns whether to keep waiting for states that need the removed member,
- * which is the case while their number decreases. Before version 3, states keep
- * their replicas. */
 /* Returns whether a command would put new data on a member that is being
  * removed, or has no vote any more. */
 bool replicas_are_misplaced(const struct node *node,
                             const struct command *command);
+/* Returns whether to keep waiting for states that need the removed member,
+ * which is the case while their number decreases. Before version 3, states keep
+ * their replicas. */
 bool replicas_may_leave(struct node *node, uint64_t count);
 /* Counts the states that still need the member that is being removed. */
 uint64_t replicas_count_blocking(const struct node *node);

@@ -300,8 +300,8 @@ bool worker_is_stranded(const struct host *host);
  * NULL. */
 const struct host *worker_silent_member(const struct host *host, uint64_t ms);
 uint32_t worker_release_number(const struct host *host);
-/* Returns the release that it would start with now. */
 bool worker_has_provisional(const struct host *host);
+/* Returns the release that it would start with now. */
 uint32_t worker_wanted_release(const struct host *host);
 
 #endif
