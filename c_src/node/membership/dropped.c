@@ -14,6 +14,7 @@
  * A running learner rejoins in the same way after the message `make_room`, by
  * which the leader announces that it needs the place for another member. */
 #include "base/err.h"
+#include "base/numbers.h"
 #include "node/membership/internal.h"
 #include "node/membership/rejoin.h"
 #include "node/shared/parts.h"
@@ -180,6 +181,15 @@ bool dropped_merged(struct node *node)
     return dropped_rejoin(node, "its cluster was merged into another cluster");
 }
 
+/* Returns for how long after the loss of its leader a removal can be an
+ * operator's. That time must end well before the cluster may drop it. */
+static uint64_t recently_led_ms(const struct node *node)
+{
+    uint64_t replaces_ms = membership_replaces_after_ms(node);
+
+    return replaces_ms == 0 ? THERE_MS : u64_min(THERE_MS, replaces_ms / 4);
+}
+
 void dropped_tick(struct node *node)
 {
     struct dropped *dropped = &node->membership->dropped;
@@ -188,7 +198,7 @@ void dropped_tick(struct node *node)
         dropped->new_until_ms = node->now_ms + THERE_MS;
     }
     if (consensus_leader(node) != 0) {
-        dropped->led_until_ms = node->now_ms + THERE_MS;
+        dropped->led_until_ms = node->now_ms + recently_led_ms(node);
     }
     /* A copy from before its admission has nothing that a recovery could need.
      * It still asks for admission, so the leader would take it in and drop it
