@@ -457,7 +457,8 @@
           "recover states`.")                                                  \
     CHECK(evicted_lost, CLUSTER, CRITICAL, 0,                                  \
           "Evicted sandboxes are missing after a recovery or damage.",         \
-          "Unknown ids in these buckets, and listings, get `state_lost`.",     \
+          "Unknown ids in these buckets, and listings, get `state_lost`. "     \
+          "Their states get no new replicas, so don't replace a member yet.",  \
           "Bring back the right `entries.mdb`, restore a backup, or accept "   \
           "the loss with `quorate recover evicted`, which deletes no state.")  \
     CHECK(states_without_entry, CLUSTER, WARNING, 0,                           \
