@@ -25,7 +25,7 @@ enum {
     AGAIN_MS = 1000,
     FAILED_AGAIN_MS = 5000,
     THERE_MS = 5000,
-    OUTDATED_AGAIN_MS = 15000,
+    ALONE_AGAIN_MS = 15000,
     MAKE_ROOM_MS = 60000
 };
 
@@ -209,10 +209,14 @@ void dropped_tick(struct node *node)
         (void)dropped_rejoin(node, "its data directory is an old copy");
         return;
     }
-    /* It may be dropped before the leader invites it, and nobody would say. */
-    if (node->membership->is_outdated && dropped->again_ms == 0 &&
-        !dropped->is_expelled && voters_admit_this_member(node)) {
-        dropped->again_ms = node->now_ms + OUTDATED_AGAIN_MS;
+    /* It may have been dropped, and nobody says so unasked. An outdated member
+     * may be dropped before the leader invites it, and a peer that refused an
+     * earlier hello may have joined the cluster since. */
+    if ((node->membership->is_outdated ||
+         (consensus_leader(node) == 0 && !membership_is_waiting(node))) &&
+        dropped->again_ms == 0 && !dropped->is_expelled &&
+        voters_admit_this_member(node)) {
+        dropped->again_ms = node->now_ms + ALONE_AGAIN_MS;
     }
     if (dropped->again_ms != 0 && node->now_ms >= dropped->again_ms) {
         dropped->again_ms = 0;
