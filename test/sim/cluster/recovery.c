@@ -142,6 +142,13 @@ static void apply_until_done(const struct survivors *survivors)
 
 /* --- The other members ---------------------------------------------------- */
 
+/* A standby that hadn't heard of its admission is still a new member. */
+static bool has_admitted(const struct host *member, uint64_t id)
+{
+    return member->node != NULL &&
+           membership_roles(consensus_membership(member->node), id) != 0;
+}
+
 /* As the library of an embedded member does. */
 static void join(struct host *standby, const struct host *member)
 {
@@ -159,7 +166,7 @@ static void join(struct host *standby, const struct host *member)
     etf_put_binary(term_cons(&arguments), buf_bytes(&identity));
     etf_put_nil(&arguments);
     member_put_in_service(standby);
-    while (standby->member_id == id) {
+    while (standby->member_id == id && !has_admitted(member, id)) {
         caller->member = standby;
         caller_send(caller, PATIENCE_MS, "cluster_merger:join",
                     buf_bytes(&arguments));
@@ -170,7 +177,7 @@ static void join(struct host *standby, const struct host *member)
     }
     buf_close(&identity);
     buf_close(&arguments);
-    joined_standby = standby;
+    joined_standby = standby->member_id != id ? standby : NULL;
     joined_id = standby->member_id;
 }
 
