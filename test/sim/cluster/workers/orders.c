@@ -215,9 +215,16 @@ static void hand_back(struct agent *agent, struct bytes order)
     }
 }
 
+/* Like quorate_config_table, it ignores a late message of an earlier member. */
 static void config(struct agent *agent, struct bytes body)
 {
-    agent->config_revision = term_u64(term_at(term_get(body, "position"), 0));
+    const uint64_t cluster = term_u64(term_get(body, "from"));
+    const uint64_t revision = term_u64(term_at(term_get(body, "position"), 0));
+
+    if (cluster != agent->config_cluster || revision > agent->config_revision) {
+        agent->config_cluster = cluster;
+        agent->config_revision = revision;
+    }
 }
 
 /* --- Questions ------------------------------------------------------------ */

@@ -96,6 +96,7 @@ struct agent {
     uint32_t children; /* so far */
     uint32_t failed_starts;
     uint64_t offer_ms;
+    uint64_t config_cluster;
     uint64_t config_revision;
     struct postponed {
         const char *kind;
