@@ -35,6 +35,9 @@
 %% @doc Returns the child specification for the supervisor. The child must be started with
 %% a name such as `{via, quorate, Name}', or register itself as it starts and return
 %% `{error, {already_started, Pid}}' if it can't.
+%%
+%% A relup converts the child's state only if the specification has the type `supervisor'. That
+%% changes the default of `shutdown' to `infinity', so give a worker its own.
 -spec child_spec(supervisor:child_spec()) -> supervisor:child_spec().
 child_spec(#{start := Start} = Spec) ->
     Spec#{start := {?MODULE, start_link, [Start]}, modules => [?MODULE]};

@@ -27,7 +27,7 @@ cases() ->
      a_downgrade_may_convert_first, an_appup_needs_a_new_vsn, a_vsn_of_one_character,
      an_adapter_meets_only_its_own_state,
      a_reloader_restarts_nothing, without_code_change_nothing_restarts, restarts_take_turns,
-     the_release_handler_walks_all_processes].
+     the_release_handler_walks_all_processes, an_appup_converts_a_singleton].
 
 each_kind_of_message_meets_a_converted_state(Config) -> on_node(Config, fun() ->
     Add = {add, 1},
@@ -371,6 +371,28 @@ the_release_handler_walks_all_processes(Config) -> on_node(Config, fun() ->
     try
         Found = [Name || {_, Name, _, _} <- release_handler_1:get_supervised_procs()],
         ?assertEqual([], [a, standby, rooms, quorate_agent] -- Found)
+    after
+        true = unregister(release_handler),
+        ok = application:stop(shop),
+        ok = application:unload(shop)
+    end
+end).
+
+%% The manual asks for this type, because release_handler looks only below supervisors.
+an_appup_converts_a_singleton(Config) -> on_node(Config, fun() ->
+    ok = ct_till:load(1),
+    Name = {via, quorate, till},
+    Spec = quorate_singleton:child_spec(
+             #{id => till, type => supervisor,
+               start => {gen_server, start_link, [Name, till, [], []]}}),
+    ok = application:load({application, shop, [{mod, {?MODULE, [Spec]}}]}),
+    ok = application:start(shop),
+    true = register(release_handler, self()),
+    try
+        ok = gen_server:call(Name, {add, 5}),
+        ok = ct_till:load(2),
+        run_script([{suspend, [till]}, {code_change, up, [{till, []}]}, {resume, [till]}]),
+        ?assertMatch(#{conversions := [_]}, gen_server:call(Name, history))
     after
         true = unregister(release_handler),
         ok = application:stop(shop),
