@@ -60,8 +60,8 @@ texts(trees_not_converted) ->
                    "an appup has upgraded it without a new one.">>,
       action => <<"After a downgrade a durable tree refuses calls, and a plain one isn't saved "
                   "until it restarts. After that appup, new code runs on the old state.">>,
-      advice => <<"Load code with a higher `vsn`, or undo a conversion with `sys:change_code`. The "
-                  "setting `health_accepts` accepts an appup that needs no conversion.">>};
+      advice => <<"Load code with a higher `vsn`. The setting `health_accepts` accepts an appup "
+                  "that needs no conversion.">>};
 texts(tree_hints) ->
     #{meaning => <<"The code of a durable tree does something that a move, sleep or a crash would "
                    "break.">>,

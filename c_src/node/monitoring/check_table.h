@@ -633,9 +633,8 @@
           "After a downgrade a durable tree refuses calls, and a plain one "   \
           "isn't saved until it restarts. After that appup, new code runs on " \
           "the old state.",                                                    \
-          "Load code with a higher `vsn`, or undo a conversion with "          \
-          "`sys:change_code`. The setting `health_accepts` accepts an appup "  \
-          "that needs no conversion.")                                         \
+          "Load code with a higher `vsn`. The setting `health_accepts` "       \
+          "accepts an appup that needs no conversion.")                        \
     CHECK(server_calls_raising, CLUSTER, WARNING, 0,                           \
           "At least 5 % of the calls to the servers of a module keep "         \
           "raising exceptions.",                                               \

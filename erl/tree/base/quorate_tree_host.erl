@@ -211,8 +211,8 @@ log(init_skipped, Name, Text) ->
                  [Name, Text]);
 log(too_new, Name, Text) ->
     logger:warning("quorate: in tree ~ts, ~ts. A durable tree refuses calls and drops casts, and a "
-                   "plain one isn't saved until it restarts. Load the newer code again, or "
-                   "convert the state with sys:change_code", [Name, Text]);
+                   "plain one isn't saved until it restarts. Load the newer code again",
+                   [Name, Text]);
 log(tree, Name, Text) ->
     logger:warning("quorate: tree ~ts can't be carried whole: ~ts", [Name, Text]);
 log(tree_timer, Name, Text) ->

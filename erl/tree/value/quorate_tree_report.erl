@@ -436,7 +436,7 @@ remedy(new_code, _) ->
     "sleep, or use sys:change_code";
 remedy(old_code, _) ->
     "its module was loaded with a lower vsn, which can't start this state; load the newer code "
-    "again, or use sys:change_code";
+    "again";
 remedy(not_in_checkpoint, _) ->
     "a default checkpoint lacks it; switch while it is empty, or mark it as fresh";
 remedy(Type, _) ->

@@ -194,8 +194,10 @@ a_downgrade_refuses_calls(Config) -> on_node(Config, fun() ->
     ok = ct_trees:follow_log(),
     ok = ct_till:load(1),
     ct_trees:await_log("refuses calls"), % although it is idle
-    ?assertMatch([_], not_converted()),
-    ?assertExit({{not_carried, [#{reason := old_code}]}, _}, call({add, 1})),
+    [#{advice := Advice}] = not_converted(),
+    {'EXIT', {{not_carried, [#{reason := old_code, remedy := Remedy}]}, _}} = catch call({add, 1}),
+    %% Older code seldom knows the newer state, and what its code_change returns is saved.
+    ?assertEqual(nomatch, string:find([Advice, Remedy], "change_code")),
     ?assertExit({{not_carried, _}, _}, gen_server:call(Wrapper, {add, 1}, ?MS)),
     ?assertMatch({error, {not_carried, _}}, quorate:call({tree, []}, {add, 1}, #{save => false})),
     gen_server:cast(?TILL, {add, 1}),
