@@ -20,6 +20,7 @@
 #include "node/states/replicator/quorum.h"
 #include "node/states/shared/data.h"
 #include "node/states/standby/standby.h"
+#include "registry/locks.h"
 #include "registry/records.h"
 
 enum {
@@ -71,10 +72,16 @@ static void end_record(struct node *node, uint32_t size, int rv)
     fail(transfer, rv);
 }
 
+/* An ephemeral lock has no state, and its end deletes nothing. A source that is
+ * behind may still have the state of an earlier sandbox with its id. */
 static bool is_wanted(const struct node *node, struct bytes key,
                       struct replica_set *ret_set)
 {
-    return registry_find_replica_set(&node->machine.registry, key, ret_set) &&
+    const struct sandbox *sandbox =
+        registry_sandbox(&node->machine.registry, key);
+
+    return (sandbox == NULL || !lock_is_ephemeral(sandbox)) &&
+           registry_find_replica_set(&node->machine.registry, key, ret_set) &&
            !replica_set_names(ret_set, node->self->id) &&
            node->states->transfer.job.wants(node, ret_set);
 }
