@@ -158,16 +158,21 @@ static void stop(struct host *host)
 }
 
 /* An automatic cluster may still need the member, which is then started again.
- * It also replaces a voter only by a member that runs. */
+ * It also replaces a voter only by a member that runs. After a recovery, lost
+ * states keep the gate closed until their remedy, so the disk is kept. */
 static void retire(struct host *host)
 {
     uint64_t until_ms;
 
     stop(host);
-    until_ms = world.shape.is_automatic ? world.now_ms + GATE_MS : NEVER;
+    until_ms = world.shape.is_automatic || world.is_recovered
+                   ? world.now_ms + GATE_MS
+                   : NEVER;
     while (!operator_may_discard(host) || is_voter(host->member_id)) {
         if (world.now_ms > until_ms) {
-            member_put_in_service(host);
+            if (world.shape.is_automatic) {
+                member_put_in_service(host);
+            }
             return;
         }
         operator_pause("complete replicas");
