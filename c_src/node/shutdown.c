@@ -148,6 +148,13 @@ static bool has_lost_member(const struct node *node)
     return false;
 }
 
+/* Such a leader has a majority, even if this member has no link yet to the
+ * newcomer that gets its vote. */
+static bool has_staying_leader(const struct node *node)
+{
+    return member_stays(members_by_id(&node->members, consensus_leader(node)));
+}
+
 /* A handover that has begun isn't over when it becomes impossible, unless all
  * members are stopping: the missing members may return. */
 static struct remains find_remains(struct node *node)
@@ -169,7 +176,8 @@ static struct remains find_remains(struct node *node)
     }
     if (!member_leaves(node->self) ||
         node->machine.version < COMMAND_VERSION_3 ||
-        !(outlook.can_continue || (has_begun && has_lost_member(node)))) {
+        !(outlook.can_continue ||
+          (has_begun && (has_lost_member(node) || has_staying_leader(node))))) {
         remains.dependents.to_move = 0;
         return remains;
     }
