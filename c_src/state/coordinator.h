@@ -175,6 +175,9 @@ int state_receive(struct state_table *table, uint64_t from,
 void state_note_transfer(struct state_table *table, uint64_t replica,
                          uint64_t at_ms);
 
+/* Lets the operation with this `user`, if any, time out in the next tick. */
+void state_expire(struct state_table *table, uint64_t user, uint64_t now_ms);
+
 /* Handles retries and deadlines, a bounded number in each call. If there are
  * more, the deadline stays in the past, and the next call continues. */
 uint64_t state_deadline_ms(const struct state_table *table);

@@ -370,6 +370,19 @@ void table_await_others(struct state_table *table, struct operation *operation,
     }
 }
 
+void state_expire(struct state_table *table, uint64_t user, uint64_t now_ms)
+{
+    struct operation *operation;
+    size_t position = 0;
+
+    while ((operation = map_next(&table->by_ticket, &position)) != NULL) {
+        if (operation->request.user == user) {
+            operation->request.deadline_ms = now_ms;
+            set_timer(table, operation, now_ms);
+        }
+    }
+}
+
 void table_look_soon(struct state_table *table, struct operation *operation,
                      uint64_t now_ms)
 {

@@ -100,6 +100,8 @@ bool state_moves_are_hurried(const struct node *node);
 bool state_moves_have_capacity(const struct rereplication *rereplication);
 /* The scan begins no move for this long; shorter if the moves are hurried. */
 void state_moves_rest(struct node *node, uint64_t ms);
+/* Ends the moves older than `limit_ms` whose next replicas lack a majority. */
+void state_moves_limit(struct node *node, uint64_t limit_ms);
 void state_moves_close(struct node *node);
 
 /* --- replica_report.c ----------------------------------------------------- */

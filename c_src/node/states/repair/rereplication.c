@@ -213,6 +213,7 @@ void rereplication_tick(struct node *node)
     if (rereplication->due_ms + CREDIT_MS < node->now_ms) {
         rereplication->due_ms = node->now_ms - CREDIT_MS;
     }
+    state_moves_limit(node, MOVE_MS);
     look_at_moving(node);
     /* No new moves during a takeover, or without a majority of voters that
      * stay: then the voters are about to change, or all of them are

@@ -24,6 +24,7 @@
 #include "node/membership/membership.h"
 #include "node/states/repair/repair.h"
 #include "node/states/replicator/quorum.h"
+#include "node/states/sets/sets.h"
 #include "node/states/shared/data.h"
 #include "registry/tables.h"
 
@@ -45,6 +46,7 @@ struct move {
     struct list link; /* in node->states->rereplication.moves */
     uint64_t created_epoch;
     uint64_t replica_set; /* the next one; 0: not yet in the log */
+    uint64_t began_ms;    /* with the next one */
     bool is_back;         /* to the replicas that the state has */
     bool is_awaited;      /* the log had a move of this state before */
     bool changes_store;   /* to or from PostgreSQL */
@@ -233,6 +235,7 @@ static void begun(struct node *node, void *arg,
         return;
     }
     move->replica_set = replica_set.next->number;
+    move->began_ms = node->now_ms;
     request.replica_set = move->replica_set;
     request.next_count = replica_set.next->count;
     memcpy(request.next, replica_set.next->replicas,
@@ -278,6 +281,28 @@ int state_moves_begin(struct node *node, struct bytes key,
     list_append(&node->states->rereplication.moves, &move->link);
     node->states->rereplication.count++;
     return 0;
+}
+
+/* The time limit grows for big states. A move to members that are down must not
+ * use that time, since reads and writes of its state wait. */
+void state_moves_limit(struct node *node, uint64_t limit_ms)
+{
+    LIST_FOREACH (link, &node->states->rereplication.moves) {
+        struct move *move = LIST_ENTRY(link, struct move, link);
+        struct replica_set set;
+
+        if (move->replica_set != 0 &&
+            node->now_ms - move->began_ms >= limit_ms &&
+            registry_find_replica_set(&node->machine.registry, move->key,
+                                      &set) &&
+            set.next != NULL &&
+            !database_is_among(set.next->replicas, set.next->count) &&
+            !replica_sets_has_majority(node, set.next->replicas,
+                                       set.next->count)) {
+            state_expire(node->states->table, (uintptr_t)&move->task,
+                         node->now_ms);
+        }
+    }
 }
 
 void state_moves_close(struct node *node)
