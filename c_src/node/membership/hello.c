@@ -125,6 +125,16 @@ void hello_all(struct node *node)
     }
 }
 
+void hello_members(struct node *node)
+{
+    for (struct link *link = links_next(node, NULL); link != NULL;
+         link = links_next(node, link)) {
+        if (link->member != NULL) {
+            show_descriptor(node, link, "hello");
+        }
+    }
+}
+
 static size_t refusal_of(struct bytes code)
 {
     for (size_t i = 0; i < sizeof(refusals) / sizeof(refusals[0]); i++) {

@@ -74,6 +74,7 @@ void missing_voters_tick(struct node *node)
                  (int)names.size, (const char *)names.data,
                  (unsigned)consensus_membership(node)->voter_count,
                  advice(node));
+        hello_members(node);
     }
     buf_close(&names);
 }
