@@ -71,9 +71,13 @@ static void check_adopted(size_t id, const struct sandbox *sandbox)
 {
     struct fact *fact = &world.facts[id];
     bool is_newest = sandbox->created_epoch == fact->value;
+    /* recovery.md: "a member that was away may still hold keys that were
+     * deleted meanwhile". The id's present sandbox has written nothing. */
+    bool is_of_earlier =
+        fact->value == 0 && sandbox->created_epoch < fact->created_epoch;
 
-    require(is_newest || may_be_overwritten(fact) || fact->has_old_replica ||
-                fact->is_doubtful,
+    require(is_newest || is_of_earlier || may_be_overwritten(fact) ||
+                fact->has_old_replica || fact->is_doubtful,
             id, "an older version is adopted");
     fact->is_lost |= !is_newest || !must_exist(fact);
     fact->is_given_up = false;
