@@ -194,6 +194,7 @@ a_downgrade_refuses_calls(Config) -> on_node(Config, fun() ->
     ok = ct_trees:follow_log(),
     ok = ct_till:load(1),
     ct_trees:await_log("refuses calls"), % although it is idle
+    ?awaitMatch([_], not_converted()), % the log line comes first
     [#{advice := Advice}] = not_converted(),
     {'EXIT', {{not_carried, [#{reason := old_code, remedy := Remedy}]}, _}} = catch call({add, 1}),
     %% Older code seldom knows the newer state, and what its code_change returns is saved.
@@ -266,7 +267,7 @@ an_appup_needs_a_new_vsn(Config) -> on_node(Config, fun() ->
     ok = ct_till:load(2, Without),
     run_script(Advanced),
     ct_trees:await_log("Give the module a higher -vsn"),
-    ?assertMatch([_], not_converted()),
+    ?awaitMatch([_], not_converted()),
     ok = application:set_env(quorate, health_accepts, #{till => [code_change]}),
     ?assertEqual([], not_converted()),
     ok = application:unset_env(quorate, health_accepts),
