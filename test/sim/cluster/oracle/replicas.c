@@ -329,6 +329,12 @@ static const char *find_removed(struct view *view, const struct node *node,
             stored->record.stamp.version.epoch < created_epoch[id]) {
             continue;
         }
+        /* And: "members that copy its replicas get the old state too". */
+        if (oracle_has_copied_leftovers(host) &&
+            stored->record.stamp.version.epoch < created_epoch[id] &&
+            find_set(node, id, &set)) {
+            continue;
+        }
         if (stored->number != 0 &&
             (find_set(node, id, &set)
                  ? stored->record.stamp.version.epoch < set.created_epoch

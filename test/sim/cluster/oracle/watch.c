@@ -33,9 +33,10 @@ static struct process {
 /* Of a member, as long as it has its disk. */
 static struct career {
     uint64_t member_id;
-    bool has_lost_state; /* by a move */
-    bool has_taken_over; /* after that */
-    bool has_installed;  /* a snapshot */
+    bool has_lost_state;       /* by a move */
+    bool has_taken_over;       /* after that */
+    bool has_installed;        /* a snapshot */
+    bool has_copied_leftovers; /* records of a member that missed deletions */
 } careers[MEMBER_HOSTS];
 
 static struct digest {
@@ -51,6 +52,7 @@ static size_t revert_count;
 static uint64_t applied_index;
 static uint64_t applied_epoch;
 static uint64_t recovered_epoch;
+static bool has_missed_deletions; /* any member, even one that is gone */
 
 uint64_t oracle_applied_index(void)
 {
@@ -60,6 +62,11 @@ uint64_t oracle_applied_index(void)
 bool oracle_has_installed(const struct host *host)
 {
     return careers[host_index(host)].has_installed;
+}
+
+bool oracle_has_copied_leftovers(const struct host *host)
+{
+    return careers[host_index(host)].has_copied_leftovers;
 }
 
 uint64_t oracle_reverted_moment(uint64_t deployment)
@@ -313,6 +320,9 @@ void oracle_watch(struct host *host)
         node->lifecycle->shutdown.remaining > 0;
     careers[host_index(host)].has_lost_state |=
         node->states->deletions[DELETION_MOVED] > 0;
+    has_missed_deletions |= host->has_lost_writes || oracle_has_installed(host);
+    careers[host_index(host)].has_copied_leftovers |=
+        has_missed_deletions && node->states->transfer.copied > 0;
     if (index > applied_index) {
         applied_index = index;
         applied_epoch = command_epoch(&node->machine, index);
