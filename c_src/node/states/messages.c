@@ -30,7 +30,7 @@ static int receive_replica(struct node *node, struct link *link,
         struct bytes value =
             bytes_of(message.data + head_size, message.size - head_size);
 
-        if (replica_refuses(node, link, head, value)) {
+        if (replica_refuses(node, link->member->id, head, value)) {
             return 0;
         }
         rv = replica_submit(node, link->member->id, head, value, shared);

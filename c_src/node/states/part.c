@@ -8,6 +8,7 @@
 
 static void open_states(struct node *node)
 {
+    coordinator_open(node);
     catch_up_open(node);
     appends_open(node);
     deletion_open(node);
@@ -31,6 +32,7 @@ static void close_states(struct node *node)
     recovered_sweep_close(node);
     held_work_close(node);
     survivors_forget(node);
+    coordinator_close(node);
     catch_up_close(node);
     appends_close(node);
     deletion_close(node);

@@ -5,12 +5,13 @@
  * and passes each result to the code that has started the operation. */
 #include "base/ensure.h"
 #include "base/err.h"
+#include "base/fields.h"
 #include "node/spans/spans.h"
 #include "node/states/replicator/quorum.h"
 #include "node/states/shared/data.h"
 #include "state/message.h"
 
-enum { REPAIR_MS = 10000 };
+enum { REPAIR_MS = 10000, REFUSALS_SIZE_MAX = 16 * 1024 * 1024 };
 
 static void to_replica(struct node *node, const struct state_send *send)
 {
@@ -22,6 +23,9 @@ static void to_replica(struct node *node, const struct state_send *send)
     }
     if (send->to != node->self->id) {
         states_to_member(node, send);
+        return;
+    }
+    if (replica_refuses(node, send->to, send->message, send->value)) {
         return;
     }
     rv = replica_submit(node, send->to, send->message, send->value, send->blob);
@@ -139,10 +143,48 @@ int coordinator_receive(struct node *node, uint64_t from, struct bytes message,
     return rv;
 }
 
+void coordinator_refuse(struct node *node, uint64_t to, struct bytes message)
+{
+    if (to == node->self->id) {
+        buf_put_block(&node->states->own_refusals, message);
+        loop_wake(node->loop);
+    } else {
+        states_to_member(node,
+                         &(struct state_send){.to = to, .message = message});
+    }
+}
+
+/* Without memory they are lost, and the operations ask again. */
+static void take_own_refusals(struct node *node)
+{
+    struct buf taken = node->states->own_refusals;
+    struct fields fields = fields_of(buf_bytes(&taken));
+
+    coordinator_open(node);
+    while (buf_error(&taken) == 0 && fields_more(&fields)) {
+        int rv = coordinator_receive(node, node->self->id,
+                                     take_block(&fields, 1, SIZE_MAX), NULL);
+
+        ensure(rv == 0 || rv == ERR_NOMEM);
+    }
+    buf_close(&taken);
+}
+
+void coordinator_open(struct node *node)
+{
+    buf_init(&node->states->own_refusals, REFUSALS_SIZE_MAX);
+}
+
+void coordinator_close(struct node *node)
+{
+    buf_close(&node->states->own_refusals);
+}
+
 void coordinator_turn(struct node *node)
 {
     struct state_effects effects;
 
+    take_own_refusals(node);
     if (state_deadline_ms(node->states->table) > node->now_ms) {
         return;
     }

@@ -28,6 +28,11 @@ void states_repair(struct node *node, struct bytes id);
 int coordinator_receive(struct node *node, uint64_t from, struct bytes message,
                         struct blob *blob) MUST_USE;
 /* Repeats lost messages, and ends the operations whose time is over. */
+/* Passes a replica's refusal to the member whose operation it is. If that is
+ * this member, it gets it in the next turn, like an answer of its store. */
+void coordinator_refuse(struct node *node, uint64_t to, struct bytes message);
+void coordinator_open(struct node *node);
+void coordinator_close(struct node *node);
 void coordinator_turn(struct node *node);
 
 /* --- states.c ------------------------------------------------------------- */
@@ -132,14 +137,14 @@ void folding_close(struct node *node);
 int replica_submit(struct node *node, uint64_t from, struct bytes head,
                    struct bytes value, struct blob *blob) MUST_USE;
 
-/* Returns whether a request of another member is over and done with. A replica
- * forgets its promises when the sandbox is removed, but requests of an earlier
- * owner can arrive later, from a member that is behind. The log knows that they
- * are outdated, so they are refused. Until this member has caught up after its
- * start, or without memory, requests are dropped, and repeated by their sender;
- * so are those of a move that another one has overtaken. */
-bool replica_refuses(struct node *node, const struct link *link,
-                     struct bytes head, struct bytes value);
+/* Returns whether a request of the member `from` is over and done with. A
+ * replica forgets its promises when the sandbox is removed, but requests of an
+ * earlier owner can arrive later: from a member that is behind, or as the next
+ * step of an operation. The log knows that they are outdated, so they are
+ * refused. Until this member has caught up after its start, or without memory,
+ * requests are dropped, and repeated by their sender. */
+bool replica_refuses(struct node *node, uint64_t from, struct bytes head,
+                     struct bytes value);
 
 /* --- state_alarm.c -------------------------------------------------------- */
 

@@ -2,7 +2,7 @@
  * Checks each request to this member's replicas against the log, before the
  * store gets it. The store knows only a state's record (its version and
  * promises), which may be deleted, damaged, or a standby's copy.
- * replica_refuses() rejects outdated requests of other members.
+ * replica_refuses() rejects outdated requests, also those of this member.
  * replica_submit() drops outdated moves and requests that have to wait, and
  * tells the store whether a write may replace (mend) a damaged record.
  *
@@ -131,8 +131,7 @@ int replica_submit(struct node *node, uint64_t from, struct bytes head,
         if (request.is_copy) {
             return ERR_MALFORMED;
         }
-        if (is_frozen(node, &request) || is_outdated_move(node, &request) ||
-            (from == node->self->id && is_misdirected(node, &request))) {
+        if (is_frozen(node, &request) || is_outdated_move(node, &request)) {
             return 0; /* the coordinator repeats it */
         }
         if (request.kind != STATE_KIND_READ &&
@@ -158,11 +157,10 @@ int replica_submit(struct node *node, uint64_t from, struct bytes head,
 }
 
 /* Refuses a request of an ended ownership, or for other replicas. */
-static void refuse(struct node *node, const struct link *link,
+static void refuse(struct node *node, uint64_t to,
                    const struct state_message *request,
                    enum state_status status)
 {
-    struct state_send send = {.to = link->member->id};
     struct state_message answer;
     struct buf message;
 
@@ -177,8 +175,7 @@ static void refuse(struct node *node, const struct link *link,
     }
     buf_init(&message, STATE_MESSAGE_HEAD_SIZE_MAX);
     if (state_message_encode(&answer, &message) == 0) {
-        send.message = buf_bytes(&message);
-        states_to_member(node, &send);
+        coordinator_refuse(node, to, buf_bytes(&message));
     }
     buf_close(&message);
 }
@@ -186,8 +183,8 @@ static void refuse(struct node *node, const struct link *link,
 /* Returns true if the request was refused, or dropped for its sender to repeat.
  * A replica forgets its promises when its sandbox is removed, so only the log
  * can stop a late request of an earlier owner. */
-bool replica_refuses(struct node *node, const struct link *link,
-                     struct bytes head, struct bytes value)
+bool replica_refuses(struct node *node, uint64_t from, struct bytes head,
+                     struct bytes value)
 {
     struct state_message request;
 
@@ -195,7 +192,7 @@ bool replica_refuses(struct node *node, const struct link *link,
         return false;
     }
     if (is_misdirected(node, &request)) {
-        refuse(node, link, &request, STATE_STATUS_STALE_REPLICA_SET);
+        refuse(node, from, &request, STATE_STATUS_STALE_REPLICA_SET);
         return true;
     }
     if (request.kind == STATE_KIND_READ) {
@@ -205,7 +202,7 @@ bool replica_refuses(struct node *node, const struct link *link,
         return true;
     }
     if (request.is_move) {
-        return false; /* replica_submit() checks it, as those of this member */
+        return false; /* replica_submit() checks it */
     }
     if (!command_is_epoch_over(&node->machine, request.id,
                                request.stamp.version.epoch)) {
@@ -214,7 +211,7 @@ bool replica_refuses(struct node *node, const struct link *link,
     /* If the sandbox may be evicted, the sender may already know of its load.
      * So the request is only dropped, and the sender repeats it. */
     if (!evicted_may_have(&node->machine.registry, request.id)) {
-        refuse(node, link, &request, STATE_STATUS_STALE_EPOCH);
+        refuse(node, from, &request, STATE_STATUS_STALE_EPOCH);
     }
     return true;
 }

@@ -162,6 +162,7 @@ struct states {
     uint32_t lost_count;
     uint64_t lost[MEMBERS_MAX]; /* members that the operator has given up */
     struct state_db *db;
+    struct buf own_refusals; /* coordinator.c: answers, as blocks */
     uint64_t deletions[DELETION_REASONS]; /* since the start */
     struct buf postponed_deletions;       /* keys, and indexes of their moves */
     uint64_t snapshot_index;              /* of the last snapshot, ... */
