@@ -181,6 +181,9 @@ try returned_disk_stays_behind c_src/node/states/repair/catch_up.c \
 try own_late_move_overwrites c_src/node/states/replicator/replica.c \
     's/is_outdated_move(node, &request)/(from != node->self->id \&\& &)/' \
     node/states/states_test a_late_move_of_this_member_replaces_nothing
+try own_late_seal_is_stored c_src/node/states/replicator/coordinator.c \
+    's/if (replica_refuses(/if (false \&\& replica_refuses(/' \
+    node/states/states_test a_late_seal_of_this_member_is_refused
 try waiting_member_shows_an_index c_src/node/membership/hello.c '/directory.index = 0;/d' \
     node/membership/hello_test a_waiting_member_shows_no_index
 try index_before_the_entries c_src/node/membership/directory.c '/trusts its index/{n;d}' \

@@ -189,10 +189,6 @@ pins='rf=1 is_automatic=1 on_stop=0 members=5 workers=0 remove_member=30 stop=30
 try removal_misses_a_move "$unhealed|$lost" node/membership/replicas.c \
     ' + count_coming(node, id)' ''
 
-pins='workers=4 sandboxes=12 mishaps=10 ids=3 holders=1 disk_ms=20 duration_ms=20000 slow_disks=300'
-try own_replica_takes_a_late_seal 'wrong disks' node/states/replicator/coordinator.c \
-    'if (replica_refuses(' 'if (false && replica_refuses('
-
 pins='recover=1 is_automatic=1 voters=3 members=5'
 try standby_deletes_its_old_files 'old files deleted' node/states/set_aside.c \
     '(!is_own && !folder->was_alone)' false

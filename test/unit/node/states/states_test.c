@@ -4,6 +4,7 @@
 #include "node/states/internal.h"
 #include "node/states/replicator/quorum.h"
 #include "node/workers/internal.h"
+#include "registry/tables.h"
 #include "state/message.h"
 #include "unit/node/fixture.h"
 
@@ -427,6 +428,46 @@ static void a_late_move_of_this_member_replaces_nothing(void **state)
                "{ok,1,");
 }
 
+struct late_seal {
+    struct states_task task;
+    bool is_done;
+    int rv;
+};
+
+static void note_sealed(struct node *node, struct states_task *task,
+                        const struct state_completion *done)
+{
+    struct late_seal *seal = LIST_ENTRY(task, struct late_seal, task);
+
+    (void)node;
+    seal->is_done = true;
+    seal->rv = done->rv;
+}
+
+/* Otherwise the seal would store the deleted state again. */
+static void a_late_seal_of_this_member_is_refused(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *caller = fixture_connect(f, 0, "c@127.0.0.1", 0);
+    struct late_seal seal = {.task.done = note_sealed};
+    struct state_request request = {.type = STATE_SEAL,
+                                    .user = (uintptr_t)&seal.task};
+
+    await(f, f->node->machine.version == COMMAND_VERSION_MAX);
+    assert_has(
+        ask(f, caller, "state_replicator", "replicate_state", "[\"a\", 1]"),
+        "{ok,");
+    request.epoch = sandbox_a(f)->epoch;
+    states_address(&request, bytes_of_string("a"),
+                   registry_replica_set_of(sandbox_a(f)));
+    assert_string_equal(ask(f, caller, "quorate", "stop_sandbox", "[\"a\"]"),
+                        "ok");
+    request.deadline_ms = f->node->now_ms + API_TIMEOUT_MS_DEFAULT;
+    assert_ok(states_start(f->node, &request));
+    await(f, seal.is_done);
+    assert_int_equal(seal.rv, ERR_STALE_EPOCH);
+}
+
 int main(void)
 {
 #define TEST(name) \
@@ -443,6 +484,7 @@ int main(void)
         TEST(a_big_state_that_cannot_be_read_is_refused),
         TEST(a_read_takes_its_time_as_an_option),
         TEST(a_late_move_of_this_member_replaces_nothing),
+        TEST(a_late_seal_of_this_member_is_refused),
         cmocka_unit_test_setup_teardown(
             the_longest_head_is_sent_with_a_big_value, fixture_three,
             fixture_close),
