@@ -184,6 +184,8 @@ try own_late_move_overwrites c_src/node/states/replicator/replica.c \
 try own_late_seal_is_stored c_src/node/states/replicator/coordinator.c \
     's/if (replica_refuses(/if (false \&\& replica_refuses(/' \
     node/states/states_test a_late_seal_of_this_member_is_refused
+try lost_attach_stays_lost c_src/node/workers/agents.c '/attach_repeat(node, agent);/d' \
+    node/workers/attach_test an_attach_outlasts_the_leader
 try waiting_member_shows_an_index c_src/node/membership/hello.c '/directory.index = 0;/d' \
     node/membership/hello_test a_waiting_member_shows_no_index
 try index_before_the_entries c_src/node/membership/directory.c '/trusts its index/{n;d}' \

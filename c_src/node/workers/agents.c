@@ -362,8 +362,9 @@ void agents_event(struct node *node, const struct command_event *event)
             }
             return;
         }
-        /* An agent that gets no answer attaches again. */
-        if (worker->renewed_clock == agent->attach_clock &&
+        /* An agent that gets no answer attaches again. The log may have an
+         * attach twice (attach_repeat()). */
+        if (agent->lease == 0 && worker->renewed_clock == agent->attach_clock &&
             agent_may_get_lease(node, agent)) {
             agent->lease = worker->lease;
             agent_renewed(agent, worker->renewed_clock);
@@ -465,6 +466,8 @@ static void send_renewals(struct node *node)
             agent->asked_clock = agent->clock;
             agent->asked_heard_ms = agent->heard_ms;
             consensus_submit(node, &command);
+        } else if (agent->lease == 0) {
+            attach_repeat(node, agent);
         }
     }
 }

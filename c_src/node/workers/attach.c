@@ -309,6 +309,17 @@ static void submit(struct node *node, const struct agent *agent, uint64_t over)
     release_updates_offer(node, agent);
 }
 
+/* A proposal is lost with its leader. An agent usually attaches again, but not
+ * if it has got the answer to an earlier attach, and sends keep-alives. */
+void attach_repeat(struct node *node, struct agent *agent)
+{
+    if (agent->link != NULL && agent->clock > agent->asked_clock) {
+        agent->asked_clock = agent->clock;
+        agent->asked_heard_ms = agent->heard_ms;
+        submit(node, agent, 0);
+    }
+}
+
 void attach_describe(struct node *node, const struct agent *agent)
 {
     struct command command = {.type = COMMAND_SERVE,

@@ -196,6 +196,8 @@ int round_trips_receive(struct node *node, struct link *link, struct bytes body,
 
 /* attach.c */
 void attach_receive(struct node *node, struct link *link, struct bytes body);
+/* Proposes a pending attach again, once for each keep-alive since. */
+void attach_repeat(struct node *node, struct agent *agent);
 /* Updates the log's description of the attached workers. */
 void attach_describe(struct node *node, const struct agent *agent);
 void attach_describe_all(struct node *node);

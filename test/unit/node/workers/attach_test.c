@@ -188,14 +188,10 @@ static void who_has_left_is_forgotten(void **state)
     assert_int_not_equal(worker_of(f)->lease, 0);
 }
 
-/* The worker had no answer in time, and has asked a second member. */
-static void the_later_of_two_attaches_is_answered(void **state)
+/* Returns the number of the leader. */
+static size_t start_all(struct fixture *f)
 {
-    struct fixture *f = *state;
-    struct remote *first;
-    struct remote *second;
     size_t leader = 0;
-    size_t follower;
 
     for (size_t i = 0; i < FIXTURE_MEMBERS; i++) {
         fixture_start(f, i);
@@ -203,9 +199,47 @@ static void the_later_of_two_attaches_is_answered(void **state)
     while (f->members[leader].node != fixture_leader(f)) {
         leader = (leader + 1) % FIXTURE_MEMBERS;
     }
+    return leader;
+}
+
+/* The worker has the answer to its first attach, so it doesn't ask again. */
+static void an_attach_outlasts_the_leader(void **state)
+{
+    struct fixture *f = *state;
+    size_t leader;
+    size_t follower;
+    struct remote *worker;
+    const struct agent *agent;
+
+    fixture_keep_leases(f);
+    leader = start_all(f);
     follower = (leader + 1) % FIXTURE_MEMBERS;
-    first = fixture_connect(f, 0, NAME, leader);
-    second = fixture_connect(f, 1, NAME, follower);
+    worker = fixture_connect(f, 0, NAME, follower);
+    worker_attach(worker, WORKER_RUN, 1000, "[]", "");
+    await(f, remote_heard(worker, "attached") != NULL);
+    agent = agents_find(f->members[follower].node, bytes_of_string(NAME));
+    remote_forget(worker);
+    f->members[leader].stands_still = true;
+    worker_attach(worker, WORKER_RUN, 2000, "[]", "");
+    await(f, agent->attach_clock == 2000);
+    fixture_stop(f, leader);
+    await(f, consensus_leader(fixture_leader(f)) ==
+                 consensus_leader(f->members[follower].node));
+    assert_int_equal(agent->lease, 0);
+    remote_tell(worker, "quorate", "keepalive",
+                "#{incarnation => \"%s\", clock => 2001}", WORKER_RUN);
+    await(f, remote_heard(worker, "attached") != NULL);
+}
+
+/* The worker had no answer in time, and has asked a second member. */
+static void the_later_of_two_attaches_is_answered(void **state)
+{
+    struct fixture *f = *state;
+    size_t leader = start_all(f);
+    struct remote *first = fixture_connect(f, 0, NAME, leader);
+    struct remote *second =
+        fixture_connect(f, 1, NAME, (leader + 1) % FIXTURE_MEMBERS);
+
     worker_attach(first, WORKER_RUN, 1000, "[]", "");
     worker_attach(second, WORKER_RUN, 2000, "[]", "");
     await(f, remote_heard(second, "attached") != NULL);
@@ -229,6 +263,8 @@ int main(void)
         TEST(outboxes_need_a_grown_cluster_of_new_workers),
         TEST(a_keepalive_does_not_cancel_an_attach),
         TEST(who_has_left_is_forgotten),
+        cmocka_unit_test_setup_teardown(an_attach_outlasts_the_leader,
+                                        fixture_three, fixture_close),
         cmocka_unit_test_setup_teardown(the_later_of_two_attaches_is_answered,
                                         fixture_three, fixture_close),
     };
