@@ -92,22 +92,26 @@ static void finish_read_query(struct state_table *table,
     }
 }
 
-/* Continues a write without a number: it gets the next one. */
+/* Continues a write. It gets the next number, unless it has one. */
 static void finish_write_query(struct state_table *table,
                                struct operation *operation, uint64_t now_ms)
 {
-    struct state_stamp stamp = {
-        .version = {.epoch = operation->request.epoch, .seq = 1}};
-    struct state_version newest = operation->newest.version;
+    const struct state_version newest = operation->newest.version;
+    const uint64_t epoch = operation->request.epoch;
+    const uint64_t newest_seq =
+        operation->has_newest && newest.epoch == epoch ? newest.seq : 0;
+    uint64_t seq = operation->stored.epoch != 0 ? operation->stored.seq
+                                                : operation->request.seq;
 
-    if (operation->has_newest && newest.epoch == stamp.version.epoch) {
-        if (newest.seq >= STATE_NUMBER_MAX) {
-            table_complete(table, operation, ERR_STALE_VERSION, newest);
-            return;
-        }
-        stamp.version.seq = newest.seq + 1;
+    seq = seq != 0 ? seq : newest_seq + 1;
+    if (seq < newest_seq || seq > STATE_NUMBER_MAX) {
+        table_complete(table, operation, ERR_STALE_VERSION, newest);
+        return;
     }
-    table_begin_store(table, operation, stamp, 0, now_ms);
+    table_begin_store(
+        table, operation,
+        (struct state_stamp){.version = {.epoch = epoch, .seq = seq}}, 0,
+        now_ms);
 }
 
 /* Sends what the replicas in force have to the next ones. Without a state they
@@ -449,7 +453,8 @@ int state_start(struct state_table *table, const struct state_request *request,
     if (rv != 0) {
         return rv;
     }
-    if (request->type == STATE_WRITE && request->seq > 0) {
+    if (request->type == STATE_WRITE && request->seq > 0 &&
+        !request->checks_seq) {
         struct state_stamp stamp = {
             .version = {.epoch = request->epoch, .seq = request->seq}};
 

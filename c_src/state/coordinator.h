@@ -74,6 +74,10 @@ struct state_request {
     uint64_t seq;  /* WRITE; 0: the one after the newest version, which is read
                       first ... */
     bool is_brief; /* ... without its value: since cluster version 3 */
+    /* WRITE: reads the newest version even if it has its number. That version
+     * may have been sent to an earlier replica set, and would then count as
+     * older than this write, whatever their numbers are. */
+    bool checks_seq;
     /* READ: only finds the newest version of a majority, without its value, and
      * writes nothing back; since cluster version 3. */
     bool only_version;

@@ -197,7 +197,8 @@ int operation_prepare(struct operation *operation,
     if (rv == 0 && is_shared) {
         hold_value(operation, request->value, request->blob);
     }
-    if (rv == 0 && (request->type != STATE_WRITE || request->seq == 0)) {
+    if (rv == 0 && (request->type != STATE_WRITE || request->seq == 0 ||
+                    request->checks_seq)) {
         rv = encode_query(operation, &operation->query);
     }
     return rv;
@@ -273,7 +274,8 @@ int operation_follow(struct operation *operation,
     operation->request.replica_count = request->replica_count;
     memcpy(operation->request.replicas, request->replicas,
            sizeof(request->replicas));
-    if (operation->query.size > 0) {
+    operation->request.checks_seq = request->checks_seq;
+    if (operation->query.size > 0 || request->checks_seq) {
         rv = encode_query(operation, &query);
     }
     if (rv == 0 && before.type == STATE_WRITE) {

@@ -404,7 +404,8 @@ static void begin_again(struct state_table *table, struct operation *operation,
         /* After an error it is refused again, and comes back here. */
         (void)!operation_seal_for_read(operation, stamp.version.epoch);
     }
-    if (operation->request.type == STATE_WRITE && stamp.version.epoch != 0) {
+    if (operation->request.type == STATE_WRITE && stamp.version.epoch != 0 &&
+        !operation->request.checks_seq) {
         table_begin_store(table, operation, stamp, 0, now_ms);
     } else {
         table_begin_query(table, operation, now_ms);

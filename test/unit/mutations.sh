@@ -186,6 +186,9 @@ try own_late_seal_is_stored c_src/node/states/replicator/coordinator.c \
     node/states/states_test a_late_seal_of_this_member_is_refused
 try lost_attach_stays_lost c_src/node/workers/agents.c '/attach_repeat(node, agent);/d' \
     node/workers/attach_test an_attach_outlasts_the_leader
+try late_write_follows_blindly c_src/state/operation.c \
+    '/operation->request.checks_seq = request->checks_seq;/d' \
+    state/coordinator_replica_sets_test a_late_write_that_follows_replaces_nothing
 try waiting_member_shows_an_index c_src/node/membership/hello.c '/directory.index = 0;/d' \
     node/membership/hello_test a_waiting_member_shows_no_index
 try index_before_the_entries c_src/node/membership/directory.c '/trusts its index/{n;d}' \

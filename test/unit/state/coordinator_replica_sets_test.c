@@ -93,6 +93,60 @@ static void a_number_is_given_once(void **state)
     }
 }
 
+static void write_to_later_set(struct fixture *fixture, uint64_t seq,
+                               const char *value)
+{
+    struct state_request request = make_request(fixture, STATE_WRITE, 1);
+
+    request.seq = seq;
+    request.value = bytes_of_string(value);
+    request.replica_set = HOME;
+    request.checks_seq = true;
+    assert_ok(network_start(&fixture->network, 0, &request));
+    run(fixture);
+}
+
+/* As for an evicted state, no move has written it under the later number. */
+static void a_late_write_to_a_later_set_replaces_nothing(void **state)
+{
+    struct fixture *fixture = *state;
+
+    write_now(fixture, 1, 2, "two");
+    write_to_later_set(fixture, 1, "one");
+    assert_completed(fixture, ERR_STALE_VERSION, 1, 2);
+    write_to_later_set(fixture, 2, "two");
+    assert_completed(fixture, 0, 1, 2);
+    write_to_later_set(fixture, 4, "four");
+    assert_completed(fixture, 0, 1, 4);
+}
+
+static bool find_later_set(void *arg, struct state_request *request)
+{
+    request->replica_set = *(const bool *)arg ? HOME : 0;
+    request->checks_seq = *(const bool *)arg;
+    return true;
+}
+
+static void a_late_write_that_follows_replaces_nothing(void **state)
+{
+    struct fixture *fixture = *state;
+    bool has_moved = false;
+
+    state_follow(fixture->network.tables[0], find_later_set, &has_moved);
+    write_now(fixture, 1, 2, "two");
+    for (uint64_t id = 1; id <= 3; id++) {
+        cut(fixture, id, true);
+    }
+    start_write(fixture, 1, 1, "one");
+    run(fixture);
+    has_moved = true;
+    for (uint64_t id = 1; id <= 3; id++) {
+        cut(fixture, id, false);
+    }
+    pass(fixture, 2 * STATE_RETRY_MS);
+    assert_completed(fixture, ERR_STALE_VERSION, 1, 2);
+}
+
 static void a_state_that_has_ended_is_not_found(void **state)
 {
     struct fixture *fixture = *state;
@@ -204,6 +258,8 @@ int main(void)
         TEST(a_kept_state_moves_with_its_seal),
         TEST(an_older_move_ends),
         TEST(nothing_moves_as_well),
+        TEST(a_late_write_to_a_later_set_replaces_nothing),
+        TEST(a_late_write_that_follows_replaces_nothing),
         TEST(without_memory_it_follows_later),
     };
 

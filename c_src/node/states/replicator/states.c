@@ -263,21 +263,33 @@ bool states_find(const struct node *node, struct bytes key,
     return true;
 }
 
+/* A set of evicted states moves without writing them again, so their records
+ * keep the number of the earlier set. That can only have happened to a write's
+ * state if its epoch has no owner any more (test/sim/models/late_writes.py). */
+static bool may_be_late(const struct sandbox *sandbox,
+                        const struct state_request *write)
+{
+    return write->type == STATE_WRITE && sandbox != NULL &&
+           write->replica_set > write->epoch &&
+           (sandbox->epoch != write->epoch ||
+            (sandbox->worker == NULL && sandbox->status != SANDBOX_LOCKED));
+}
+
 bool states_find_replica_set(void *arg, struct state_request *request)
 {
     const struct registry *registry =
         &((const struct node *)arg)->machine.registry;
-    const struct sandbox *sandbox =
-        request->is_plain ? registry_sandbox(registry, request->id) : NULL;
+    const struct sandbox *sandbox = registry_sandbox(registry, request->id);
     struct replica_set replica_set;
 
     /* A plain write must not reach the replica set in which a chain begins. */
-    if ((sandbox != NULL && sandbox->is_chained) ||
+    if ((request->is_plain && sandbox != NULL && sandbox->is_chained) ||
         !registry_find_replica_set(registry, request->id, &replica_set) ||
         replica_set.created_epoch != request->created_epoch) {
         return false;
     }
     states_address(request, request->id, replica_set);
+    request->checks_seq = may_be_late(sandbox, request);
     return true;
 }
 
@@ -354,6 +366,7 @@ void states_write(struct node *node, struct request *request,
     write->deadline_ms = request->deadline.key;
     write->user = request->number;
     states_address(write, api->id, registry_replica_set_of(sandbox));
+    write->checks_seq = may_be_late(sandbox, write);
     request_phase(node, request, PHASE_REPLICAS);
     rv = states_start(node, write);
     if (rv != 0) {
