@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0
  * When a member loads an evicted sandbox. A test that needs a large registry
  * changes its counts for one call of a function, between two turns. */
+#include "base/crc32c.h"
 #include "node/eviction/internal.h"
 #include "node/states/internal.h"
+#include "state/message.h"
 #include "unit/node/fixture.h"
 
 #define REGISTRY(f) (&(f)->node->machine.registry)
@@ -208,12 +210,40 @@ static void a_sandbox_without_a_state_is_not_loaded(void **state)
     assert_int_equal(f->node->eviction->loaded, 0);
 }
 
-static void was_written(struct node *node, struct states_task *task,
-                        const struct state_completion *done)
+static uint64_t stored_seq(struct node *node, uint64_t epoch)
 {
-    (void)node;
-    assert_ok(done->rv);
-    task->done = NULL;
+    uint64_t seq = 0;
+    struct buf value;
+    int rv;
+
+    buf_init(&value, STATE_MESSAGE_SIZE_MAX);
+    rv = state_db_get(node->states->db, bytes_of_string(ID), epoch, &epoch,
+                      &seq, &value);
+    buf_close(&value);
+    return rv == 0 ? seq : 0;
+}
+
+/* Bypasses the log, which refuses writes to an evicted state. */
+static void store_write(struct fixture *f, struct node *node, uint64_t epoch,
+                        uint64_t seq)
+{
+    const struct bytes value = bytes_of_string("w\3new");
+    const struct state_message write = {.kind = STATE_KIND_WRITE,
+                                        .has_version = true,
+                                        .has_value = true,
+                                        .created_epoch = epoch,
+                                        .stamp.version = {epoch, seq},
+                                        .crc = crc32c(0, value),
+                                        .id = bytes_of_string(ID),
+                                        .value = value};
+    struct buf message;
+
+    buf_init(&message, STATE_MESSAGE_SIZE_MAX);
+    assert_ok(state_message_encode(&write, &message));
+    assert_ok(
+        state_db_submit(node->states->db, node->self->id, buf_bytes(&message)));
+    buf_close(&message);
+    await(f, stored_seq(node, epoch) == seq);
 }
 
 /* Each replica gets another write that was never acknowledged. */
@@ -227,23 +257,7 @@ static void replicas_that_differ_need_a_load(void **state)
                      REGISTRY(f)->evicted->buckets[ENTRIES_MEMBERS][0].changed);
     }
     for (size_t i = 0; i < FIXTURE_MEMBERS; i++) {
-        struct node *node = f->members[i].node;
-        struct states_task task = {.done = was_written};
-        const struct state_request write = {.type = STATE_WRITE,
-                                            .id = bytes_of_string(ID),
-                                            .created_epoch = epoch,
-                                            .epoch = epoch,
-                                            .seq = 2 + i,
-                                            .value = bytes_of_string("w\3new"),
-                                            .has_task = true,
-                                            .replicas = {node->self->id},
-                                            .replica_count = 1,
-                                            .deadline_ms =
-                                                node->now_ms + ALARM_IN_MS,
-                                            .user = (uint64_t)(uintptr_t)&task};
-
-        assert_ok(states_start(node, &write));
-        await(f, task.done == NULL);
+        store_write(f, f->members[i].node, epoch, 2 + i);
     }
     assert_has(ask(f, &f->remotes[0], "state_replicator", "recover_state",
                    "[\"" ID "\", #{timeout => 30000}]"),

@@ -57,17 +57,22 @@ static int submit(struct node *node, struct state_message request,
                   bool is_checked)
 {
     struct buf message;
-    int rv;
+    int rv = 0;
 
     request.id = bytes_of("a", 1);
     request.created_epoch =
         request.is_copy ? 0 : replica_set_of(node).created_epoch;
     buf_init(&message, STATE_MESSAGE_HEAD_SIZE_MAX);
     assert_ok(state_message_encode(&request, &message));
-    rv = is_checked ? replica_submit(node, node->self->id, buf_bytes(&message),
-                                     bytes_of(NULL, 0), NULL)
-                    : state_db_submit(node->states->db, node->self->id,
-                                      buf_bytes(&message));
+    if (!is_checked) {
+        rv = state_db_submit(node->states->db, node->self->id,
+                             buf_bytes(&message));
+    } else if (request.is_copy ||
+               !replica_refuses(node, node->self->id, buf_bytes(&message),
+                                bytes_of(NULL, 0))) {
+        rv = replica_submit(node, node->self->id, buf_bytes(&message),
+                            bytes_of(NULL, 0), NULL);
+    }
     buf_close(&message);
     return rv;
 }
