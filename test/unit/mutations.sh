@@ -189,6 +189,8 @@ try lost_attach_stays_lost c_src/node/workers/agents.c '/attach_repeat(node, age
 try late_write_follows_blindly c_src/state/operation.c \
     '/operation->request.checks_seq = request->checks_seq;/d' \
     state/coordinator_replica_sets_test a_late_write_that_follows_replaces_nothing
+try newcomer_is_never_asked c_src/node/membership/hello.c 's/ || link->is_welcomed) {/) {/' \
+    node/membership/hello_test a_former_newcomer_is_asked_for_its_directory
 try waiting_member_shows_an_index c_src/node/membership/hello.c '/directory.index = 0;/d' \
     node/membership/hello_test a_waiting_member_shows_no_index
 try index_before_the_entries c_src/node/membership/directory.c '/trusts its index/{n;d}' \

@@ -129,7 +129,7 @@ void hello_members(struct node *node)
 {
     for (struct link *link = links_next(node, NULL); link != NULL;
          link = links_next(node, link)) {
-        if (link->member != NULL) {
+        if (link->member != NULL || link->is_welcomed) {
             show_descriptor(node, link, "hello");
         }
     }
@@ -406,6 +406,10 @@ static int receive_descriptor(struct node *node, struct link *link,
         meet_member(node, link, &descriptor, is_hello);
     } else if (is_hello) {
         answer_stranger(node, link, &descriptor);
+    } else if (link->is_welcomed) {
+        /* It was waiting when it connected, and may be a member by now. */
+        membership_learn(node, &descriptor);
+        hello_all(node);
     }
     return 0;
 }

@@ -209,8 +209,9 @@ extern const struct member_message hello_messages[];
 /* Sends a hello to each member that has a link and had none yet. */
 void hello_all(struct node *node);
 
-/* Asks the connected members for their directories. A member that has missed
- * the admission of the present leader learns of it in no other way. */
+/* Asks the connected members for their directories, and the peers that wanted
+ * to join. A member that has missed the admission of the present leader learns
+ * of it in no other way. */
 void hello_members(struct node *node);
 
 /* Tells a peer that it isn't a member (any more). */

@@ -81,10 +81,8 @@ static void a_name_passes_on_over_its_own_link(void **state)
     assert_int_equal(links_find(f->node, name)->role, ROLE_MEMBER);
 }
 
-/* All members that it knows were replaced while it was away. */
-static void a_stranger_with_a_newer_directory_becomes_known(void **state)
+static struct descriptor stranger_with_newer_directory(struct fixture *f)
 {
-    struct fixture *f = *state;
     struct descriptor stranger = puppet_descriptor(f, "x@127.0.0.1");
     struct directory_entry entry;
 
@@ -95,9 +93,35 @@ static void a_stranger_with_a_newer_directory_becomes_known(void **state)
                                    bytes_of(NULL, 0)));
     assert_ok(directory_put(&stranger.directory, &entry));
     stranger.directory.index = 100;
+    return stranger;
+}
+
+/* All members that it knows were replaced while it was away. */
+static void a_stranger_with_a_newer_directory_becomes_known(void **state)
+{
+    struct fixture *f = *state;
+    struct descriptor stranger = stranger_with_newer_directory(f);
+
     (void)greet(f, "x@127.0.0.1", &stranger);
     assert_string_equal(greet(f, "x@127.0.0.1", &stranger), "welcome");
     assert_true(member_of(f, "x@127.0.0.1")->is_up);
+}
+
+/* Its link is from before its admission, which this member has missed. */
+static void a_former_newcomer_is_asked_for_its_directory(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *remote = fixture_connect(f, 0, "x@127.0.0.1", 0);
+    struct descriptor waiting = puppet_descriptor(f, "x@127.0.0.1");
+    struct descriptor admitted = stranger_with_newer_directory(f);
+
+    waiting.cluster = 0;
+    puppet_greet(remote, "hello", &waiting);
+    await(f, remote_heard(remote, "welcome") != NULL);
+    hello_members(f->node);
+    await(f, remote_heard(remote, "hello") != NULL);
+    puppet_greet(remote, "welcome", &admitted);
+    await(f, member_of(f, "x@127.0.0.1") != NULL);
 }
 
 static void tell_version(struct remote *remote, uint32_t known)
@@ -290,6 +314,7 @@ int main(void)
         TEST(who_is_not_in_order_is_told_why),
         TEST(a_name_passes_on_over_its_own_link),
         TEST(a_stranger_with_a_newer_directory_becomes_known),
+        TEST(a_former_newcomer_is_asked_for_its_directory),
         TEST(a_directory_of_yesterday_is_let_in_no_more),
         TEST(who_may_know_the_version_has_time_to_say_so),
         TEST(a_greeting_is_of_who_sends_it),
