@@ -182,6 +182,11 @@ void state_replica_decide(const struct state_replica *replica,
     if (replica->replica_set <= request->created_epoch) {
         ret_decision->next.replica_set = 0;
     }
+    /* Its late read or move may have stored this sandbox's version again. */
+    if (ret_decision->has_version &&
+        replica->stamp.replica_set <= request->created_epoch) {
+        ret_decision->next.stamp.replica_set = 0;
+    }
     if (request->is_copy) {
         decide_merge(request, ret_decision);
         return;

@@ -191,6 +191,13 @@ try late_write_follows_blindly c_src/state/operation.c \
     state/coordinator_replica_sets_test a_late_write_that_follows_replaces_nothing
 try newcomer_is_never_asked c_src/node/membership/hello.c 's/ || link->is_welcomed) {/) {/' \
     node/membership/hello_test a_former_newcomer_is_asked_for_its_directory
+try predecessor_is_served c_src/node/states/replicator/replica.c \
+    's/!is_for_predecessor(/true || &/' node/states/states_test a_predecessors_write_back_is_refused
+try lagging_replica_goes_back c_src/store/state/state_db_txn.c \
+    's/if (must_wait_for_log(/if (false \&\& must_wait_for_log(/' \
+    store/state/state_db_replica_sets_test a_lower_version_waits_for_the_log
+try earlier_set_counts c_src/state/replica.c '/ret_decision->next.stamp.replica_set = 0;/d' \
+    state/replica_test a_predecessors_replica_set_does_not_count
 try waiting_member_shows_an_index c_src/node/membership/hello.c '/directory.index = 0;/d' \
     node/membership/hello_test a_waiting_member_shows_no_index
 try index_before_the_entries c_src/node/membership/directory.c '/trusts its index/{n;d}' \

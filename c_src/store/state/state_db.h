@@ -77,7 +77,8 @@ struct state_db_log {
     bool may_mend;
     /* The greatest epoch in the log so far. A copy, also of a move, is not
      * taken if the replica has promised a greater one: that may be of a later
-     * sandbox with the same id. */
+     * sandbox with the same id. For the same reason no write lowers a version
+     * of a greater epoch. */
     uint64_t epoch;
     /* Large values may be stored in the form that came with cluster version 3:
      * earlier releases refuse a store that has one. */

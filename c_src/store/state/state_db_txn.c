@@ -301,6 +301,21 @@ static int answer_value(struct state_txn *txn,
     return state_message_encode(&message, answer);
 }
 
+/* A write for a later replica set replaces even a higher version. But while the
+ * log lacks that version's epoch, the version may be of a later sandbox, and
+ * the write a predecessor's write-back (test/sim/models/late_writes.py). */
+static bool must_wait_for_log(const struct state_txn *txn,
+                              const struct state_replica *replica,
+                              const struct state_message *request,
+                              const struct state_decision *decision)
+{
+    return request->kind == STATE_KIND_WRITE && !request->is_copy &&
+           decision->is_changed && replica->has_version &&
+           replica->stamp.version.epoch > txn->log_epoch &&
+           state_version_compare(request->stamp.version,
+                                 replica->stamp.version) < 0;
+}
+
 int state_txn_request(struct state_txn *txn,
                       const struct state_message *request, struct buf *answer)
 {
@@ -331,6 +346,9 @@ int state_txn_request(struct state_txn *txn,
         return answer_refusal(request, STATE_STATUS_STALE_EPOCH, answer);
     }
     state_replica_decide(&record.replica, request, &decision);
+    if (must_wait_for_log(txn, &record.replica, request, &decision)) {
+        return 0;
+    }
     if (is_to_repair(txn, &record, request, &decision)) {
         decision.is_changed = true;
         decision.takes_value = true;

@@ -1,12 +1,21 @@
-"""An owner's write is delayed until its sandbox was evicted, its set has moved, and it was loaded.
+"""A late write is sent to a replica set with a higher number than that of a newer write.
 
   A record's stamp is the number of the set that its write was sent to, and then its seq.
-  A set of evicted states moves without writing its states again, so their stamps stay.
   A write is stored by each replica whose stamp is lower, and a read takes the highest stamp.
+
+late_writes: an owner has given up on write 1, and write 2 is acknowledged. The sandbox is evicted,
+its set moves (evicted_moves.py), and it is loaded. Then write 1 arrives.
+
+  A set of evicted states moves without writing its states again, so their stamps stay.
   So a write that is sent to a later set first asks a majority, and ends if that has a higher seq.
   It does so whether it begins there, or follows the state from the earlier set.
 
-The owner has given up on write 1, and write 2 is acknowledged. evicted_moves.py has the move."""
+late_reads: a sandbox whose state has moved is removed, and its id gets a new sandbox, whose set has
+the number 0. A read of the first sandbox finds a write of the second, and writes it back.
+
+  A replica whose log has the second sandbox refuses requests for the first.
+  A replica whose log lacks the epoch of its record takes no write that lowers its seq.
+  In requests for the second sandbox, a set from before its creation counts as 0."""
 import sys
 from collections import namedtuple
 from itertools import combinations
@@ -62,8 +71,42 @@ def wrong(s, _broken):
     return "a read misses the acknowledged write" if is_lost else None
 
 
+# `informed` are the replicas whose logs have the second sandbox, and `found` is the read's seq.
+Reused = namedtuple("Reused", "stamps informed acknowledged found")
+
+
+def as_seen_by_successor(s, broken):
+    if broken == "earlier_set_counts":
+        return s
+    return s._replace(stamps=tuple(Stamp(0, own.seq) for own in s.stamps))
+
+
+def reused_steps(s, broken):
+    for replica, own in enumerate(s.stamps):
+        yield f"{replica} applies the log", s._replace(informed=s.informed | {replica})
+        if not s.found:
+            yield f"the late read finds the write of {replica}", s._replace(found=own.seq)
+        elif (broken == "predecessor_is_served" if replica in s.informed
+              else s.found >= own.seq or broken == "lagging_replica_goes_back"):
+            yield f"it writes back to {replica}", stored(s, (replica,), Stamp(1, s.found))
+    seq = s.acknowledged + 1
+    for some in MAJORITIES if seq <= ACKNOWLEDGED else ():
+        if newest(as_seen_by_successor(s, broken), some) < Stamp(0, seq):
+            stamps = tuple(Stamp(0, seq) if replica in some else own
+                           for replica, own in enumerate(s.stamps))
+            yield f"write {seq} reaches {some}", s._replace(stamps=stamps, acknowledged=seq)
+
+
+def reused_wrong(s, broken):
+    seen = as_seen_by_successor(s, broken)
+    is_lost = any(newest(seen, some).seq != s.acknowledged for some in MAJORITIES)
+    return "a read misses the acknowledged write" if is_lost else None
+
+
 if __name__ == "__main__":
-    FIRST = stored(State((Stamp(0, 0),) * len(REPLICAS), 0, "delayed", 0), MAJORITIES[0],
-                   Stamp(0, ACKNOWLEDGED))
+    EMPTY = (Stamp(0, 0),) * len(REPLICAS)
+    FIRST = stored(State(EMPTY, 0, "delayed", 0), MAJORITIES[0], Stamp(0, ACKNOWLEDGED))
     sys.exit(main(("late_writes", FIRST, steps, wrong,
-                   ("begins_without_asking", "follows_without_asking", "asks_one_replica"))))
+                   ("begins_without_asking", "follows_without_asking", "asks_one_replica")),
+                  ("late_reads", Reused(EMPTY, frozenset(), 0, 0), reused_steps, reused_wrong,
+                   ("predecessor_is_served", "lagging_replica_goes_back", "earlier_set_counts"))))

@@ -315,6 +315,19 @@ static void a_former_replica_keeps_the_promise_only(void **state)
     assert_true(state_replica_is_empty(&replica));
 }
 
+/* A late read of the predecessor, whose set was 7, has written it back. */
+static void a_predecessors_replica_set_does_not_count(void **state)
+{
+    struct state_replica replica = {0};
+    struct state_message write = make_write(8, 2, 0, "b");
+
+    (void)state;
+    (void)step(&replica, sent_to(7, make_write(8, 1, 0, "a")));
+    write.created_epoch = 8;
+    assert_int_equal(step(&replica, write).status, STATE_STATUS_OK);
+    assert_int_equal(replica.stamp.version.seq, 2);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -322,6 +335,7 @@ int main(void)
         cmocka_unit_test(older_versions_and_epochs_are_refused),
         cmocka_unit_test(a_repeated_write_is_done_already),
         cmocka_unit_test(a_predecessors_state_does_not_count),
+        cmocka_unit_test(a_predecessors_replica_set_does_not_count),
         cmocka_unit_test(a_promise_tells_the_newest_and_is_kept_once),
         cmocka_unit_test(the_greater_ballot_shuts_out_the_lower),
         cmocka_unit_test(no_state_can_be_a_version),

@@ -100,6 +100,18 @@ static bool is_misdirected(const struct node *node,
              !replica_set_has(&replica_set, node->self->id)));
 }
 
+/* Returns whether a request is for an earlier sandbox with the same id. Its
+ * epoch doesn't show that: a late read finds the version of the present
+ * sandbox, and writes it back under its own replica set. */
+static bool is_for_predecessor(const struct node *node,
+                               const struct state_message *request)
+{
+    const struct sandbox *sandbox =
+        registry_sandbox(&node->machine.registry, request->id);
+
+    return sandbox != NULL && request->created_epoch < sandbox->created_epoch;
+}
+
 /* Returns whether a request has to wait. Changes wait while a successor copies
  * this member's records, and until this member has caught up after its start,
  * since the log may have a takeover that it hasn't applied yet. Until then a
@@ -206,7 +218,11 @@ bool replica_refuses(struct node *node, uint64_t from, struct bytes head,
     }
     if (!command_is_epoch_over(&node->machine, request.id,
                                request.stamp.version.epoch)) {
-        return false;
+        if (!is_for_predecessor(node, &request)) {
+            return false;
+        }
+        refuse(node, from, &request, STATE_STATUS_STALE_REPLICA_SET);
+        return true;
     }
     /* If the sandbox may be evicted, the sender may already know of its load.
      * So the request is only dropped, and the sender repeats it. */

@@ -428,6 +428,29 @@ static void a_late_move_of_this_member_replaces_nothing(void **state)
                "{ok,1,");
 }
 
+static void a_predecessors_write_back_is_refused(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *caller = fixture_connect(f, 0, "c@127.0.0.1", 0);
+    struct state_message late = {.kind = STATE_KIND_WRITE,
+                                 .has_version = true,
+                                 .id = bytes_of_string("a")};
+    struct buf message;
+
+    await(f, f->node->machine.version == COMMAND_VERSION_MAX);
+    assert_has(
+        ask(f, caller, "state_replicator", "replicate_state", "[\"a\", 1]"),
+        "{ok,");
+    late.stamp.version = (struct state_version){sandbox_a(f)->epoch, 1};
+    late.stamp.replica_set = sandbox_a(f)->created_epoch - 1;
+    late.created_epoch = late.stamp.replica_set - 1;
+    buf_init(&message, STATE_MESSAGE_HEAD_SIZE_MAX);
+    assert_ok(state_message_encode(&late, &message));
+    assert_true(replica_refuses(f->node, f->node->self->id, buf_bytes(&message),
+                                bytes_of(NULL, 0)));
+    buf_close(&message);
+}
+
 struct late_seal {
     struct states_task task;
     bool is_done;
@@ -484,6 +507,7 @@ int main(void)
         TEST(a_big_state_that_cannot_be_read_is_refused),
         TEST(a_read_takes_its_time_as_an_option),
         TEST(a_late_move_of_this_member_replaces_nothing),
+        TEST(a_predecessors_write_back_is_refused),
         TEST(a_late_seal_of_this_member_is_refused),
         cmocka_unit_test_setup_teardown(
             the_longest_head_is_sent_with_a_big_value, fixture_three,

@@ -102,6 +102,29 @@ static void a_copy_waits_for_the_log(void **state)
     assert_stored(fixture, "x", 9, 1, bytes_of_string("new"));
 }
 
+/* A late read of the first sandbox has found a write of its successor. */
+static void a_lower_version_waits_for_the_log(void **state)
+{
+    struct fixture *fixture = *state;
+    struct state_message back = make_write("x", 9, 1, bytes_of_string("old"));
+    struct buf buf;
+
+    back.stamp.replica_set = 7;
+    back.created_epoch = 2;
+    assert_int_equal(write_value(fixture, "x", 9, 2, bytes_of_string("new")),
+                     STATE_STATUS_OK);
+    buf_init(&buf, STATE_MESSAGE_SIZE_MAX);
+    assert_ok(state_message_encode(&back, &buf));
+    assert_ok(state_db_submit_shared(fixture->db, 7, buf_bytes(&buf),
+                                     bytes_of(NULL, 0), NULL,
+                                     (struct state_db_log){.epoch = 8}));
+    buf_close(&buf);
+    /* The store has decided on it once it answers a later write. */
+    assert_int_equal(write_value(fixture, "y", 9, 1, bytes_of_string("other")),
+                     STATE_STATUS_OK);
+    assert_stored(fixture, "x", 9, 2, bytes_of_string("new"));
+}
+
 static void a_removed_sandbox_leaves_no_promise(void **state)
 {
     struct fixture *fixture = *state;
@@ -117,6 +140,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(promises_of_replica_sets_survive_a_crash),
         TEST(a_copy_waits_for_the_log),
+        TEST(a_lower_version_waits_for_the_log),
         TEST(a_removed_sandbox_leaves_no_promise),
     };
 
