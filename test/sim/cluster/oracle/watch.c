@@ -33,6 +33,8 @@ static struct process {
 /* Of a member, as long as it has its disk. */
 static struct career {
     uint64_t member_id;
+    uint64_t applied_index;
+    bool is_recovered;         /* the cluster was, at that index */
     bool has_lost_state;       /* by a move */
     bool has_taken_over;       /* after that */
     bool has_installed;        /* a snapshot */
@@ -305,6 +307,19 @@ void oracle_logged(const struct host *host, const char *event)
     }
 }
 
+/* A member that crashes once it has stored a leader's snapshot starts from it,
+ * and logs no installation. A recovery also writes a snapshot. */
+static void note_applied(const struct host *host)
+{
+    struct career *career = &careers[host_index(host)];
+
+    career->has_installed |=
+        career->is_recovered == world.is_recovered &&
+        consensus_restored_index(host->node) > career->applied_index;
+    career->applied_index = host->node->machine.applied_index;
+    career->is_recovered = world.is_recovered;
+}
+
 void oracle_watch(struct host *host)
 {
     const struct node *node = host->node;
@@ -320,6 +335,7 @@ void oracle_watch(struct host *host)
         node->lifecycle->shutdown.remaining > 0;
     careers[host_index(host)].has_lost_state |=
         node->states->deletions[DELETION_MOVED] > 0;
+    note_applied(host);
     has_missed_deletions |= host->has_lost_writes || oracle_has_installed(host);
     careers[host_index(host)].has_copied_leftovers |=
         has_missed_deletions && node->states->transfer.copied > 0;
