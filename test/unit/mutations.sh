@@ -192,7 +192,8 @@ try late_write_follows_blindly c_src/state/operation.c \
 try newcomer_is_never_asked c_src/node/membership/hello.c 's/ || link->is_welcomed) {/) {/' \
     node/membership/hello_test a_former_newcomer_is_asked_for_its_directory
 try predecessor_is_served c_src/node/states/replicator/replica.c \
-    's/!is_for_predecessor(/true || &/' node/states/states_test a_predecessors_write_back_is_refused
+    's/if (is_for_predecessor(/if (false \&\& is_for_predecessor(/' \
+    node/states/states_test a_predecessors_write_back_is_refused
 try lagging_replica_goes_back c_src/store/state/state_db_txn.c \
     's/if (must_wait_for_log(/if (false \&\& must_wait_for_log(/' \
     store/state/state_db_replica_sets_test a_lower_version_waits_for_the_log

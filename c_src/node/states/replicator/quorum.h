@@ -27,12 +27,12 @@ void states_repair(struct node *node, struct bytes id);
 /* Takes the answer of a replica. ERR_MALFORMED, ERR_TRUNCATED, ERR_NOMEM. */
 int coordinator_receive(struct node *node, uint64_t from, struct bytes message,
                         struct blob *blob) MUST_USE;
-/* Repeats lost messages, and ends the operations whose time is over. */
 /* Passes a replica's refusal to the member whose operation it is. If that is
  * this member, it gets it in the next turn, like an answer of its store. */
 void coordinator_refuse(struct node *node, uint64_t to, struct bytes message);
 void coordinator_open(struct node *node);
 void coordinator_close(struct node *node);
+/* Repeats lost messages, and ends the operations whose time is over. */
 void coordinator_turn(struct node *node);
 
 /* --- states.c ------------------------------------------------------------- */

@@ -216,18 +216,18 @@ bool replica_refuses(struct node *node, uint64_t from, struct bytes head,
     if (request.is_move) {
         return false; /* replica_submit() checks it */
     }
-    if (!command_is_epoch_over(&node->machine, request.id,
-                               request.stamp.version.epoch)) {
-        if (!is_for_predecessor(node, &request)) {
-            return false;
+    if (command_is_epoch_over(&node->machine, request.id,
+                              request.stamp.version.epoch)) {
+        /* If the sandbox may be evicted, the sender may already know of its
+         * load. So the request is only dropped, and the sender repeats it. */
+        if (!evicted_may_have(&node->machine.registry, request.id)) {
+            refuse(node, from, &request, STATE_STATUS_STALE_EPOCH);
         }
+        return true;
+    }
+    if (is_for_predecessor(node, &request)) {
         refuse(node, from, &request, STATE_STATUS_STALE_REPLICA_SET);
         return true;
     }
-    /* If the sandbox may be evicted, the sender may already know of its load.
-     * So the request is only dropped, and the sender repeats it. */
-    if (!evicted_may_have(&node->machine.registry, request.id)) {
-        refuse(node, from, &request, STATE_STATUS_STALE_EPOCH);
-    }
-    return true;
+    return false;
 }
