@@ -242,6 +242,14 @@ on({renewed, #{lease := Id, clock := Clock} = Body}, Now, #lease{id = Id} = Leas
               end,
     {Actions, Lease#lease{until = later(Clock + Lease#lease.ttl, Lease#lease.until), heard = Now,
                           is_limited = is_map_key(limited, Body)}};
+%% The attach with this clock has moved the lease away from the sender. If it is still unanswered,
+%% its member may have failed, and nobody would renew the lease.
+on({members, #{incarnation := I, clock := Clock}}, Now,
+   #lease{incarnation = I, phase = attached, pending = Pending} = Lease) ->
+    case lists:keymember(Clock, 1, Pending) of
+        true -> {[], Lease#lease{phase = attaching, next = Now + ?RETRY_MS}};
+        false -> {[], Lease}
+    end;
 on({members, #{incarnation := I, members := Members} = Body}, Now,
    #lease{incarnation = I, phase = attached, own = Own, member = Member} = Lease) ->
     Known = order(Own, Member, Members, []),

@@ -341,6 +341,18 @@ static void send_lease_lost(struct node *node, const struct agent *agent)
     agent_send(node, agent, "lease_lost");
 }
 
+/* The worker may have taken this member's answer after it had sent that attach,
+ * and the other member may fail before it answers. */
+static void send_moved(struct node *node, const struct agent *agent,
+                       uint64_t attach_clock)
+{
+    struct term_map map = agent_body(node, agent);
+
+    put_member_names(node, pair_key(&map, "members"));
+    pair_u64(&map, "clock", attach_clock);
+    agent_send(node, agent, "members");
+}
+
 void agents_event(struct node *node, const struct command_event *event)
 {
     struct worker *worker = event->worker;
@@ -358,6 +370,7 @@ void agents_event(struct node *node, const struct command_event *event)
              * now; unless a later attach at this member is still to come. */
             if (agent->lease != 0 ||
                 agent->attach_clock <= worker->renewed_clock) {
+                send_moved(node, agent, worker->renewed_clock);
                 agent_remove(node, agent);
             }
             return;

@@ -12,6 +12,7 @@
          member_is_left_in_time_after_a_renewal/1,
          silent_member_is_left_in_time/1, answer_of_an_earlier_attach_counts/1,
          later_attach_moves_the_lease/1, later_attach_is_not_disturbed/1,
+         later_attach_may_stay_unanswered/1,
          answer_to_an_old_incarnation_is_ignored/1, grant_that_is_over_is_ignored/1,
          unused_grant_is_no_hung_worker/1, attaches_have_different_clocks/1,
          old_probe_cancels_a_new_attach/1,
@@ -235,6 +236,24 @@ later_attach_moves_the_lease(_) ->
     end,
     [?assertEqual(?OTHER, quorate_lease:member(lists:foldl(Answer, Twice, Clocks)))
      || Clocks <- [[0, 1000], [1000, 0]]].
+
+%% Its member has failed after the log had the attach.
+later_attach_may_stay_unanswered(_) ->
+    {_, Once} = quorate_lease:step(tick, 0, new()),
+    {_, Twice} = quorate_lease:step(tick, 1000, Once),
+    {_, Lease} = quorate_lease:step({attached, body(Twice, 0, 7)}, 1100, Twice),
+    I = quorate_lease:incarnation(Lease),
+    Moved = {members, #{incarnation => I, members => [?OWN, ?OTHER], clock => 1000}},
+    {[], Told} = quorate_lease:step(Moved, 1110, Lease),
+    ?assertEqual(1310, quorate_lease:deadline(Told)),
+    ?assertMatch({[{monitor, ?OTHER}, {attach, ?OTHER, I, 1310}], _},
+                 quorate_lease:step(tick, 1310, Told)),
+    %% Usually the answer comes, before that message or after it.
+    Answer = {attached, body(Lease, 1000, 7)},
+    {_, After} = quorate_lease:step(Answer, 1120, Told),
+    ?assertEqual(?OTHER, quorate_lease:member(After)),
+    {_, Before} = quorate_lease:step(Answer, 1105, Lease),
+    ?assertEqual({[], Before}, quorate_lease:step(Moved, 1110, Before)).
 
 %% A member drops an attach on `left', and an older member also on a keepalive.
 later_attach_is_not_disturbed(_) ->

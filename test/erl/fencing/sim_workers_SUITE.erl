@@ -99,6 +99,8 @@ event({Kind, #{member := Member}}, _) when Kind =:= down; Kind =:= member_ready 
     {Kind, member(Member)};
 event({know, #{members := Members}}, _) ->
     {know, members(Members)};
+event({members, #{clock := 0} = Body}, Known) ->
+    event({members, maps:remove(clock, Body)}, Known);
 event({Kind, #{member := Member, members := Members, incarnation := Number} = Body}, Known) ->
     {Kind, Body#{member := member(Member), members := members(Members),
                  incarnation := maps:get(Number, Known, <<0:128>>)}}.

@@ -279,6 +279,18 @@ static void probe(struct step *step, const struct lease_event *event)
     }
 }
 
+static void moved(struct step *step, uint64_t clock)
+{
+    struct lease *lease = step->lease;
+
+    for (size_t i = 0; i < lease->pending_count; i++) {
+        if (lease->pending[i].clock == clock) {
+            lease->phase = LEASE_ATTACHING;
+            lease->next = step->now + RETRY_MS;
+        }
+    }
+}
+
 static void know(struct lease *lease, const struct names *others)
 {
     for (unsigned other = 1; other <= MEMBER_HOSTS; other++) {
@@ -310,6 +322,9 @@ static void on(struct step *step, const struct lease_event *event)
     } else if (event->kind == ON_RENEWED && event->id == lease->id) {
         lease->until = later(event->clock + lease->ttl, lease->until);
         lease->heard = step->now;
+    } else if (event->kind == ON_MEMBERS && is_current && is_attached &&
+               event->clock != 0) {
+        moved(step, event->clock);
     } else if (event->kind == ON_MEMBERS && is_current && is_attached) {
         lease->members =
             order(lease->own, lease->member, &event->members, &none);

@@ -249,6 +249,23 @@ static void the_later_of_two_attaches_is_answered(void **state)
           agents_find(f->members[leader].node, bytes_of_string(NAME)) == NULL);
 }
 
+/* The second member could fail before it answers. */
+static void the_former_member_says_that_the_lease_has_moved(void **state)
+{
+    struct fixture *f = *state;
+    size_t leader = start_all(f);
+    struct remote *first = fixture_connect(f, 0, NAME, leader);
+    struct remote *second =
+        fixture_connect(f, 1, NAME, (leader + 1) % FIXTURE_MEMBERS);
+
+    worker_attach(first, WORKER_RUN, 1000, "[]", "");
+    await(f, remote_heard(first, "attached") != NULL);
+    remote_forget(first);
+    worker_attach(second, WORKER_RUN, 2000, "[]", "");
+    await(f, remote_heard(first, "members") != NULL);
+    assert_int_equal(number_of(remote_heard(first, "members"), "clock"), 2000);
+}
+
 int main(void)
 {
 #define TEST(name) \
@@ -267,6 +284,9 @@ int main(void)
                                         fixture_three, fixture_close),
         cmocka_unit_test_setup_teardown(the_later_of_two_attaches_is_answered,
                                         fixture_three, fixture_close),
+        cmocka_unit_test_setup_teardown(
+            the_former_member_says_that_the_lease_has_moved, fixture_three,
+            fixture_close),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
