@@ -127,7 +127,8 @@ static struct slots slots_of_request(const struct entry_message *request)
     case ENTRIES_WRITE:
         return (struct slots){.first = request->write.position_min};
     case ENTRIES_FETCH:
-        return (struct slots){.first = request->fetch.wants_values ? 1 : 0};
+        return (struct slots){.first = request->fetch.wants_values ? 1 : 0,
+                              .second = request->fetch.entry_version};
     case ENTRIES_REPORT:
         return (struct slots){.flag = request->report.has_writes,
                               .first = request->report.applied,
@@ -176,6 +177,7 @@ static void take_request(const struct slots *slots,
         break;
     case ENTRIES_FETCH:
         request->fetch.wants_values = slots->first != 0;
+        request->fetch.entry_version = slots->second;
         break;
     case ENTRIES_REPORT:
         request->report = (struct entry_report){.has_writes = slots->flag,

@@ -133,6 +133,10 @@ struct entry_message {
         } write;
         struct {
             bool wants_values; /* otherwise only the versions */
+            /* The highest version of the states' entries. A member that may not
+             * have applied their eviction answers ERR_BUSY. 0.12.0 ignores it.
+             */
+            uint64_t entry_version;
         } fetch;
         struct entry_report report;
         struct {

@@ -168,6 +168,9 @@ try plan_keeps_old_rows c_src/node/scheduling/rebalancer.c '/^        refresh(no
     node/scheduling/rebalancer_test a_plan_sees_the_moves
 try passing_cpu_counts c_src/placement/cpu_history.c 's/LATEST_PART = 10/LATEST_PART = 1/' \
     placement/replay_test only_a_lasting_difference
+try fetch_before_the_eviction c_src/node/states/entries/entry_calls.c \
+    's/lacks_eviction(node, request/false \&\& &/' \
+    node/states/evicted_test a_state_is_fetched_only_after_its_eviction
 try entries_without_a_directory c_src/node/states/entries/entry_calls.c \
     's/if (node->is_dir_missing &&/if (false \&\&/' \
     node/states/transfer_test a_member_without_its_directory_refuses_entries
@@ -199,6 +202,8 @@ try lagging_replica_goes_back c_src/store/state/state_db_txn.c \
     store/state/state_db_replica_sets_test a_lower_version_waits_for_the_log
 try earlier_set_counts c_src/state/replica.c '/ret_decision->next.stamp.replica_set = 0;/d' \
     state/replica_test a_predecessors_replica_set_does_not_count
+try lease_moves_silently c_src/node/workers/agents.c '/^ *send_moved(/s/send_moved/if (false) &/' \
+    node/workers/attach_test the_former_member_says_that_the_lease_has_moved
 try waiting_member_shows_an_index c_src/node/membership/hello.c '/directory.index = 0;/d' \
     node/membership/hello_test a_waiting_member_shows_no_index
 try index_before_the_entries c_src/node/membership/directory.c '/trusts its index/{n;d}' \

@@ -15,7 +15,12 @@ the number 0. A read of the first sandbox finds a write of the second, and write
 
   A replica whose log has the second sandbox refuses requests for the first.
   A replica whose log lacks the epoch of its record takes no write that lowers its seq.
-  In requests for the second sandbox, a set from before its creation counts as 0."""
+  In requests for the second sandbox, a set from before its creation counts as 0.
+
+last_writes: the log has evicted a sandbox, but replicas that lag still take a write to it.
+Meanwhile a round copies the state to a new replica. It does so only once.
+
+  A replica takes no write after it has applied the eviction, and answers no round before that."""
 import sys
 from collections import namedtuple
 from itertools import combinations
@@ -103,10 +108,33 @@ def reused_wrong(s, broken):
     return "a read misses the acknowledged write" if is_lost else None
 
 
+# Sets of replicas: those that have applied the eviction, have the write, and have answered the round.
+Evicted = namedtuple("Evicted", "informed written asked is_copied")
+
+
+def evicted_steps(s, broken):
+    for replica in REPLICAS:
+        is_informed = replica in s.informed
+        yield f"{replica} applies the eviction", s._replace(informed=s.informed | {replica})
+        if not is_informed or broken == "evicted_state_changes":
+            yield f"the write reaches {replica}", s._replace(written=s.written | {replica})
+        if is_informed or broken == "lagging_replica_answers":
+            yield f"the round asks {replica}", s._replace(
+                asked=s.asked | {replica}, is_copied=s.is_copied or replica in s.written)
+
+
+def evicted_wrong(s, _broken):
+    is_lost = len(s.written) > 1 and len(s.asked) > 1 and not s.is_copied
+    return "the copy lacks the acknowledged write" if is_lost else None
+
+
 if __name__ == "__main__":
     EMPTY = (Stamp(0, 0),) * len(REPLICAS)
     FIRST = stored(State(EMPTY, 0, "delayed", 0), MAJORITIES[0], Stamp(0, ACKNOWLEDGED))
     sys.exit(main(("late_writes", FIRST, steps, wrong,
                    ("begins_without_asking", "follows_without_asking", "asks_one_replica")),
                   ("late_reads", Reused(EMPTY, frozenset(), 0, 0), reused_steps, reused_wrong,
-                   ("predecessor_is_served", "lagging_replica_goes_back", "earlier_set_counts"))))
+                   ("predecessor_is_served", "lagging_replica_goes_back", "earlier_set_counts")),
+                  ("last_writes", Evicted(frozenset(), frozenset(), frozenset(), False),
+                   evicted_steps, evicted_wrong,
+                   ("evicted_state_changes", "lagging_replica_answers"))))

@@ -28,7 +28,7 @@ static const struct layout layouts[] = {
      {8, 9}},
     {{.kind = ENTRIES_CHANGES, .changes = {9}}, REQUEST, 4, 0, {9}},
     {{.kind = ENTRIES_WRITE, .write = {9}}, REQUEST, 5, 0, {9}},
-    {{.kind = ENTRIES_FETCH, .fetch = {true}}, REQUEST, 6, 0, {1}},
+    {{.kind = ENTRIES_FETCH, .fetch = {true, 9}}, REQUEST, 6, 0, {1, 9}},
     {{.kind = ENTRIES_REPORT,
       .report = {.applied = 1,
                  .compared = 2,

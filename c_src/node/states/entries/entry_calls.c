@@ -77,10 +77,23 @@ static bool may_answer(const struct node *node,
            !membership_is_outdated(node) && request->epoch >= moved;
 }
 
+/* Until this member has applied a state's eviction, it may still take a write
+ * that the copy would lack (test/sim/models/late_writes.py). */
+static bool lacks_eviction(const struct node *node, uint64_t entry_version)
+{
+    const struct evicted *evicted = node->machine.registry.evicted;
+
+    return entry_version > eviction_epoch(node) ||
+           (evicted != NULL && evicted->marked != 0 &&
+            evicted->marked <= entry_version);
+}
+
 static int submit(struct node *node, uint64_t from,
                   const struct entry_message *request, struct bytes bytes)
 {
-    if (!may_answer(node, request)) {
+    if (!may_answer(node, request) ||
+        (request->kind == ENTRIES_FETCH &&
+         lacks_eviction(node, request->fetch.entry_version))) {
         return ERR_BUSY;
     }
     if (node->is_dir_missing &&

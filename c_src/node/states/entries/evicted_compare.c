@@ -423,6 +423,18 @@ static uint64_t put_fetches(const struct node *node, struct compare_page *page,
     return member;
 }
 
+static uint64_t highest_asked_version(const struct compare_page *page)
+{
+    uint64_t version = 0;
+
+    for (uint32_t i = 0; i < page->count; i++) {
+        if (page->all[i].is_asked) {
+            version = u64_max(version, page->all[i].version);
+        }
+    }
+    return version;
+}
+
 static void ask(struct node *node, struct evicted_compare *compare)
 {
     struct entry_message request = {
@@ -440,10 +452,11 @@ static void ask(struct node *node, struct evicted_compare *compare)
     call->done = listed;
     call->to = member != 0 ? member : node->self->id;
     if (member != 0) {
-        request = (struct entry_message){.kind = ENTRIES_FETCH,
-                                         .epoch = compare->page->epoch,
-                                         .fetch.wants_values =
-                                             member != node->self->id};
+        request = (struct entry_message){
+            .kind = ENTRIES_FETCH,
+            .epoch = compare->page->epoch,
+            .fetch = {.wants_values = member != node->self->id,
+                      .entry_version = highest_asked_version(compare->page)}};
         call->done = fetched;
     } else if (compare->page != NULL) {
         put_checked(node, &items);

@@ -141,6 +141,42 @@ static void a_replayed_move_deletes_nothing(void **state)
     assert_int_equal(node->states->deletions[DELETION_MOVED], 0);
 }
 
+/* --- Fetching ------------------------------------------------------------- */
+
+static void ignore_answer(struct node *node, struct entry_call *call,
+                          const struct entry_message *answer)
+{
+    (void)node;
+    (void)call;
+    (void)answer;
+}
+
+static int begin_fetch(struct node *node, uint64_t entry_version)
+{
+    struct entry_call call = {.done = ignore_answer};
+    int rv = entry_call_start(
+        node, &call, node->self->id,
+        (struct entry_message){.kind = ENTRIES_FETCH,
+                               .fetch.entry_version = entry_version});
+
+    entry_call_cancel(node, &call);
+    return rv;
+}
+
+static void a_state_is_fetched_only_after_its_eviction(void **state)
+{
+    struct node *node = given_evicted(*state);
+    struct evicted *evicted = node->machine.registry.evicted;
+    const uint64_t epoch = eviction_epoch(node);
+
+    assert_ok(begin_fetch(node, epoch));
+    assert_err(begin_fetch(node, epoch + 1), ERR_BUSY);
+    evicted->marked = epoch;
+    assert_err(begin_fetch(node, epoch), ERR_BUSY);
+    assert_ok(begin_fetch(node, epoch - 1));
+    evicted->marked = 0;
+}
+
 /* --- Pulling -------------------------------------------------------------- */
 
 /* Begins the first round of a member that is no holder, with many entries. */
@@ -287,6 +323,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(the_cleanup_spares_a_state_that_has_just_arrived),
         TEST(a_replayed_move_deletes_nothing),
+        TEST(a_state_is_fetched_only_after_its_eviction),
         TEST(a_new_member_takes_the_highest_horizon_before_it_scans),
         TEST(a_holder_that_is_asked_again_counts_once),
         TEST(a_scan_outlasts_a_few_timeouts),
