@@ -144,11 +144,14 @@ with_place(Module, Reason, Evidence) ->
 
 %% The folders of whoever has compiled it are of no use.
 relative(File) ->
-    {ok, Here} = file:get_cwd(),
-    case {string:prefix(File, Here ++ "/"), filename:pathtype(File)} of
+    Below = case file:get_cwd() of
+                {ok, Here} -> string:prefix(File, Here ++ "/");
+                {error, _} -> nomatch
+            end,
+    case {Below, filename:pathtype(File)} of
         {nomatch, absolute} -> filename:basename(File);
         {nomatch, _} -> File;
-        {Below, _} -> Below
+        _ -> Below
     end.
 
 %% What to look for in the source.

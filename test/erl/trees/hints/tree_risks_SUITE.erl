@@ -11,7 +11,8 @@
 -import(ct_watched, [start/1, run/1, reasons/0, says/2]).
 
 %% They read files.
--define(HOST_CASES, [the_source_shows_lines_and_cures, each_exception_has_a_hint]).
+-define(HOST_CASES, [the_source_shows_lines_and_cures, the_working_directory_is_gone,
+                     each_exception_has_a_hint]).
 -include("../ct_trees.hrl").
 
 -define(QUERIES, 'Elixir.Ecto.Repo.Queryable').
@@ -251,6 +252,22 @@ the_source_shows_lines_and_cures(Config) -> on_node(Config, fun() ->
     ?assertEqual([interrupted_work], Try("erlang:send_after(1000, self(), tick)")),
     says(interrupted_work, ["Seen in handle_call, for the message poll, at ", "poller.erl:8. "]),
     ?assertEqual([[], []], [Try("poll()"), Try("self() ! again")])
+end).
+
+%% A deployment may delete the folder of a release that still runs.
+the_working_directory_is_gone(Config) -> on_node(Config, fun() ->
+    {ok, Before} = file:get_cwd(),
+    Gone = filename:join(?config(priv_dir, Config), "gone"),
+    ok = file:make_dir(Gone),
+    ok = file:set_cwd(Gone),
+    try
+        ok = file:del_dir(Gone),
+        start(init()),
+        run(fun() -> {file:write_file("/dev/null", "")} end),
+        says(local_storage, ["tree_risks_SUITE.erl:"])
+    after
+        ok = file:set_cwd(Before)
+    end
 end).
 
 %% Timers and the return to a saved state concern every tree.
