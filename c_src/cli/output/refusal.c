@@ -160,7 +160,8 @@ static const struct advice general[] = {
      "an argument is invalid; see `quorate help COMMAND`"},
     {"holds_states", "", CLI_EXIT_CONFIG,
      "this many states need the member and could not be re-replicated; see "
-     "`quorate replicas`, and start the missing members"},
+     "`quorate replicas`, and start the missing members. If health reports "
+     "evicted_lost, resolve that first"},
     {"refused", "other_cluster", CLI_EXIT_CONFIG,
      "it is a member of another cluster; keep its data directory, which has "
      "states of that cluster, and start it with a new --data-dir and --join"},

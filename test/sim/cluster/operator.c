@@ -207,6 +207,10 @@ static bool remove_voter(struct host *host, uint64_t id)
         }
         (void)operator_ask(NULL, "quorum_manager:remove_member", text);
         operator_pause("the removal");
+        /* docs/reference/errors.md: the remedy of `holds_states`. */
+        if (faults_are_over() && is_voter(id)) {
+            remedies_adopt_states();
+        }
     }
     tally(TALLY_OF_REMOVALS);
     return true;

@@ -125,14 +125,17 @@ void remedies_attend(size_t id)
 }
 
 /* docs/operations/recovery.md: "Lost evicted sandboxes". */
-static void adopt_states(void)
+void remedies_adopt_states(void)
 {
+    if (!world.is_recovered || registry()->evicted == NULL) {
+        return;
+    }
     ask("quorum_manager:accept_lost_sandboxes", "[]");
     for (size_t id = 0; id < id_count(); id++) {
         const struct bytes key = bytes_of_string(id_name(id));
         const struct sandbox *record = registry_sandbox(registry(), key);
 
-        if (record != NULL && kept_is_adopted(record)) {
+        if (record != NULL && kept_is_adopted(record) && world.is_calm) {
             (void)(id_is_sandbox(id) ? users_try(id) : holders_try(id));
         } else if (kept_state(registry(), key) != NULL) {
             ask("quorum_manager:adopt_states", "[[\"%s\"]]", id_name(id));
@@ -224,7 +227,5 @@ void remedies_apply(void)
     for (size_t id = 0; id < id_count(); id++) {
         remedies_attend(id);
     }
-    if (world.is_recovered && registry()->evicted != NULL) {
-        adopt_states();
-    }
+    remedies_adopt_states();
 }

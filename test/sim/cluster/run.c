@@ -42,7 +42,7 @@ static void heal_majority(void)
 
         if (answer == NULL) {
             tally(TALLY_OF_MAJORITIES);
-        } else if (healing_has_majorities(id)) {
+        } else if (healing_has_majorities(id) && !healing_awaits_operator(id)) {
             world_fail("no progress with a majority", "'%s' gets %s",
                        id_name(id), answer);
         } else {

@@ -231,6 +231,7 @@ void upgrade_hold(struct host *host);
 void upgrade_finish(void);
 
 void remedies_apply(void);
+void remedies_adopt_states(void);
 /* Accepts the loss of this state, or ends its sandbox's backoff. */
 void remedies_attend(size_t id);
 

@@ -91,6 +91,24 @@ bool healing_has_majorities(size_t id)
     return has_voter;
 }
 
+/* docs/operations/recovery.md: "Lost evicted sandboxes". */
+bool healing_awaits_operator(size_t id)
+{
+    FOREACH_MEMBER_HOST (host) {
+        if (world.is_recovered && host->node != NULL) {
+            const struct command_machine *machine = &host->node->machine;
+            const enum presence presence = registry_presence(
+                &machine->registry, bytes_of_string(id_name(id)),
+                command_epoch(machine, machine->applied_index));
+
+            if (presence == PRESENCE_LOST || presence == PRESENCE_KEPT) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
 /* --- Voters --------------------------------------------------------------- */
 
 static uint32_t count_in_service(void)

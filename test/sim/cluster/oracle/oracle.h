@@ -159,6 +159,8 @@ const char *healing_find_missing_voter(void);
 /* Returns whether the members that run are a majority of the voters, by each of
  * their logs, and of this state's replicas. */
 bool healing_has_majorities(size_t id);
+/* Returns whether a recovery has lost the bucket or the entry of this id. */
+bool healing_awaits_operator(size_t id);
 /* Requires that everything is repaired within the bound, without a call that
  * would repair a state. */
 void healing_await(void);
