@@ -24,6 +24,7 @@ run() ->
     doubts(Worker),
     tree(Worker),
     locks(),
+    names(Worker),
     failed_sandboxes(Worker),
     jobs(Worker),
     config(),
@@ -96,6 +97,12 @@ locks() ->
     api("locks?prefix=bill&limit=1"),
     once(["locks --prefix bill -o json", "lock show nobody", "lock delete billing/1 --yes",
           "lock release billing/1 999999", "lock release billing/1", "lock delete billing/1"]).
+
+names(Worker) ->
+    {ok, _} = on(Worker, fun() ->
+        quorate:register(clock, spawn(timer, sleep, [infinity]), #{})
+    end),
+    both(["names"]).
 
 failed_sandboxes(Worker) ->
     Id = <<"refusing">>,

@@ -7,6 +7,7 @@
 -type tell() :: fun((Label :: string(), module(), atom(), [term()]) -> term()).
 
 -define(ID, <<"lock">>).
+-define(EPHEMERAL, <<"ephemeral">>).
 -define(UNOWNED, <<"unowned">>).
 -define(WAIT, #{timeout => 9000}).
 
@@ -27,7 +28,18 @@ answers() ->
     ok = calls(Tell, quorate, {quorate, save_state}),
     ok = calls(Tell, 'Elixir.Quorate.QuorumManager',
                {'Elixir.Quorate.StateReplicator', replicate_state}),
+    ok = with_lock(Tell, quorate, #{state => true, wait => 9000, ttl => 60000, holder => me}),
+    ok = with_lock(Tell, 'Elixir.Quorate', [{state, true}, {wait, infinity}, {rf, 1}]),
     erase(?MODULE).
+
+with_lock(Tell, Module, Options) ->
+    Lock = fun(Label, Arguments) -> Tell(Label, Module, with_lock, [?ID | Arguments]) end,
+    Save = fun(Held) -> Module:save_lock_state(Held, 1) end,
+    _ = Lock("", [fun() -> done end]),
+    _ = Lock(" nested", [fun() -> Module:with_lock(?ID, fun() -> done end) end]),
+    {ok, ok} = Lock(" saves", [Save, Options]),
+    _ = Lock(" with a state", [fun(Held) -> maps:with([epoch, state], Held) end, Options]),
+    quorate:stop_sandbox(?ID).
 
 calls(Tell, Locks, {States, Save}) ->
     Lock = fun(Label, Function, Arguments) -> Tell(Label, Locks, Function, Arguments) end,
@@ -49,6 +61,11 @@ calls(Tell, Locks, {States, Save}) ->
     _ = Lock(" released", lock_info, [?ID]),
     {ok, #{epoch := Second}} = Lock(" with a state", acquire_lock, [?ID]),
     ok = Lock("", release_lock, [?ID, Second, ?WAIT]),
+    {ok, #{epoch := Third}} =
+        Lock(" ephemeral", acquire_lock, [?EPHEMERAL, #{ephemeral => true, wait => 9000}]),
+    _ = Lock(" waits in vain", acquire_lock, [?EPHEMERAL, #{wait => 100}]),
+    _ = Tell(" of an ephemeral lock", States, replicate_state, [?EPHEMERAL, Third, 1, #{seq => 1}]),
+    ok = Lock("", release_lock, [?EPHEMERAL, Third]),
     {ok, _} = Tell(" without an owner", States, Save, [?UNOWNED, 1]),
     _ = Lock(" without an owner", lock_info, [?UNOWNED]),
     lists:foreach(fun(Id) -> ok = Tell(" of a lock", quorate, stop_sandbox, [Id]) end,
