@@ -48,6 +48,11 @@ static const char *missing_replicas(struct bytes status)
     if (!term_has(status, "states")) {
         return "its release is too old to report replicas";
     }
+    /* A member whose read fails, as in an election, answers from its own log.
+     * That may lack the changes that have made states depend on one disk. */
+    if (!term_is(term_get(status, "consistency"), "linearizable")) {
+        return "it has not caught up yet";
+    }
     if (term_get_u64(status, "failed_disks") > 0) {
         return "a disk hangs, fails or is gone, as `quorate health` shows";
     }

@@ -67,6 +67,7 @@ static bool are_replicas_complete(void)
                        ->answer);
 
     return term_get_bool(status, "quorum") &&
+           term_is(term_get(status, "consistency"), "linearizable") &&
            term_get_u64(status, "applied_index") >=
                term_get_u64(status, "commit_index") &&
            term_get_u64(status, "failed_disks") == 0 &&
