@@ -168,6 +168,9 @@ try plan_keeps_old_rows c_src/node/scheduling/rebalancer.c '/^        refresh(no
     node/scheduling/rebalancer_test a_plan_sees_the_moves
 try passing_cpu_counts c_src/placement/cpu_history.c 's/LATEST_PART = 10/LATEST_PART = 1/' \
     placement/replay_test only_a_lasting_difference
+try gate_trusts_a_local_status c_src/cli/commands/wait.c \
+    's/if (!term_is(term_get(status, "consistency")/if (false \&\& !term_is(status/' \
+    cli/wait_test replicas_are_judged_only_after_a_read
 try fetch_before_the_eviction c_src/node/states/entries/entry_calls.c \
     's/lacks_eviction(node, request/false \&\& &/' \
     node/states/evicted_test a_state_is_fetched_only_after_its_eviction

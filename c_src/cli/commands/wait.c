@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  * `quorate wait`: asks a member repeatedly until it is ready. An unreachable
  * member is asked again; a wrong cookie is an error. */
+#include "cli/commands/wait.h"
+
 #include "cli/client/client.h"
 #include "cli/commands.h"
 #include "cli/commands/wait_starts.h"
@@ -65,9 +67,7 @@ static const char *missing_replicas(struct bytes status)
                : "some states lack replicas; `quorate replicas` shows how many";
 }
 
-/* Returns what is missing; NULL: nothing. "Ready" has the same meaning as in
- * the member's log. */
-static const char *missing_in(struct bytes status, enum options_wait wait)
+const char *wait_missing_in(struct bytes status, enum options_wait wait)
 {
     if (!term_get_bool(status, "quorum")) {
         return "it has no quorum yet";
@@ -138,7 +138,8 @@ static enum cli_exit look(struct client *client, struct wait_starts *starts)
     if (code != CLI_EXIT_OK) {
         return code;
     }
-    missing = missing_in(buf_bytes(&client->answer), client->options->wait);
+    missing =
+        wait_missing_in(buf_bytes(&client->answer), client->options->wait);
     risk = term_get_binary(buf_bytes(&client->answer), "stop_risk");
     if (missing == NULL && risk.size > 0 &&
         client->options->wait == OPTIONS_WAIT_TOLERANCE) {
