@@ -300,6 +300,11 @@ static int take_state(void *arg, const struct sandbox *sandbox,
     recover->epoch =
         u64_max(recover->epoch,
                 u64_max(found->stamp.replica_set, found->stamp.version.epoch));
+    /* The recovery removes this sandbox as it ends the lease of its owner. That
+     * deletion wouldn't cover a state with the new version. */
+    if (sandbox->status == SANDBOX_STOPPING) {
+        return 0;
+    }
     /* A former replica would drop its own copy when it replays its log. */
     if (found->holder == NULL ||
         (found->holder == target && !found->is_from_other)) {
