@@ -262,7 +262,9 @@ static void the_former_member_says_that_the_lease_has_moved(void **state)
     await(f, remote_heard(first, "attached") != NULL);
     remote_forget(first);
     worker_attach(second, WORKER_RUN, 2000, "[]", "");
-    await(f, remote_heard(first, "members") != NULL);
+    /* The news of members that have just joined may come first. */
+    await(f, remote_heard(first, "members") != NULL &&
+                 strstr(remote_heard(first, "members"), "clock") != NULL);
     assert_int_equal(number_of(remote_heard(first, "members"), "clock"), 2000);
 }
 
