@@ -261,5 +261,7 @@ try mark_of_zeros_is_damage c_src/store/wal/wal_mark.c 's/size <= MARK_SIZE &&/s
 try restore_counts_new_copies c_src/command/command_backups.c \
     's/count_imported_copies(apply) ==/(count_imported_copies(apply), registry->copy_count) ==/' \
     command/command_backups_test a_new_copy_does_not_block_the_restore
+try meta_page_is_not_flushed c_src/store/state/state_db_env.c 's/disk_fdatasync(fd) == 0 ?/true ?/' \
+    store/state/state_db_disk_test a_failed_meta_page_is_flushed_first
 
 conclude

@@ -4,6 +4,7 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/fields.h"
+#include "store/disk_calls.h"
 #include "store/file.h"
 #include "store/state/lmdb_version.h"
 #include "store/state/state_places.h"
@@ -23,6 +24,8 @@
 enum {
     PATH_SIZE_MAX = STATE_ENV_PATH_SIZE_MAX + 16,
     READERS_MAX = 16,
+    META_PAGES = 2,    /* LMDB's first pages, of which the newer one counts */
+    SECTOR_SIZE = 512, /* they use less than this */
     RESERVE_MIN = 4 * 1024 * 1024,
     RESERVE_SHARE = 64,          /* a 64th of the map */
     DISK_FULL_MAX = 1024 * 1024, /* bytes; less than a short write needs */
@@ -103,6 +106,33 @@ int state_env_empty(MDB_txn *txn, MDB_dbi dbi)
                                        : mdb_put(txn, dbi, &key, &value, 0));
 }
 
+/* A write of a meta page that has failed may still have reached the disk, and
+ * LMDB undoes it only in the page cache. The next commit then reuses the pages
+ * that the disk's meta page refers to, so a power cut would damage the file.
+ * A flush alone would skip a page that the kernel has failed to write. */
+static int flush_meta_pages(const struct state_env *env)
+{
+    uint8_t sector[SECTOR_SIZE];
+    mdb_filehandle_t fd;
+    MDB_stat stat;
+
+    if (mdb_env_get_fd(env->env, &fd) != 0 ||
+        mdb_env_stat(env->env, &stat) != 0) {
+        return ERR_IO;
+    }
+    for (uint64_t page = 0; page < META_PAGES; page++) {
+        const uint64_t offset = page * stat.ms_psize;
+
+        if (file_read_at(fd, sector, sizeof(sector), offset) != 0) {
+            return ERR_IO;
+        }
+        if (!file_write_at(fd, bytes_of(sector, sizeof(sector)), offset)) {
+            return state_env_error(errno);
+        }
+    }
+    return disk_fdatasync(fd) == 0 ? 0 : state_env_error(errno);
+}
+
 static int open_table(struct state_env *env)
 {
     MDB_txn *txn;
@@ -112,7 +142,12 @@ static int open_table(struct state_env *env)
     if (status != 0) {
         return state_env_error(status);
     }
-    rv = check_format(env, txn);
+    rv = flush_meta_pages(env);
+    /* Only a file system that copies on write needs room for that, and it never
+     * overwrites a page. A member has to start on a full disk. */
+    if (rv == 0 || rv == ERR_NO_SPACE) {
+        rv = check_format(env, txn);
+    }
     if (rv != 0) {
         mdb_txn_abort(txn);
         return rv;

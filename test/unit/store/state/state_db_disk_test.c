@@ -10,6 +10,7 @@
 #include <stdatomic.h>
 #include <sys/resource.h>
 #include <sys/syscall.h>
+#include <sys/uio.h>
 
 enum {
     DISK_SIZE = 9 * 1024 * 1024, /* the journal fits, with little else */
@@ -22,7 +23,32 @@ static atomic_int journal_failures; /* writes of the journal to fail */
 static atomic_int meta_failures;    /* writes of LMDB's meta page to fail */
 static atomic_int journal_writes;   /* that worked */
 
-/* Takes the place of the C library's, for LMDB too. */
+/* After a failed write, the disk may have either version of a meta page. */
+static _Atomic ino_t file_in_doubt;
+static atomic_int pages_written_in_doubt;
+
+static ino_t inode_of(int fd)
+{
+    struct stat file;
+
+    return fstat(fd, &file) == 0 ? file.st_ino : (ino_t)-1;
+}
+
+/* These three take the place of the C library's, for LMDB too. */
+int fdatasync(int fd)
+{
+    if (inode_of(fd) == file_in_doubt) {
+        file_in_doubt = 0;
+    }
+    return (int)syscall(SYS_fdatasync, fd);
+}
+
+ssize_t writev(int fd, const struct iovec *parts, int count)
+{
+    pages_written_in_doubt += inode_of(fd) == file_in_doubt;
+    return syscall(SYS_writev, fd, parts, count);
+}
+
 ssize_t pwrite(int fd, const void *data, size_t size, off_t offset)
 {
     bool is_journal = size >= 4 && memcmp(data, "QJO1", 4) == 0;
@@ -30,10 +56,12 @@ ssize_t pwrite(int fd, const void *data, size_t size, off_t offset)
     atomic_int *failures = is_journal ? &journal_failures : &meta_failures;
 
     if ((is_journal || is_meta) && atomic_load(failures) > 0) {
+        file_in_doubt = is_meta ? inode_of(fd) : file_in_doubt;
         atomic_fetch_sub(failures, 1);
         errno = EIO;
         return -1;
     }
+    pages_written_in_doubt += !is_meta && inode_of(fd) == file_in_doubt;
     atomic_fetch_add(&journal_writes, is_journal ? 1 : 0);
     return syscall(SYS_pwrite64, fd, data, size, offset);
 }
@@ -203,6 +231,23 @@ static void a_failed_write_of_the_meta_page_is_no_end(void **state)
     assert_stored(fixture, "4", 3, 1, text("one"));
 }
 
+/* The next commit reuses the pages of the one that has failed. */
+static void a_failed_meta_page_is_flushed_first(void **state)
+{
+    struct fixture *fixture = *state;
+
+    atomic_store(&meta_failures, 1);
+    await_written(fixture, "a", 3, text("one"));
+    for (int i = 0; atomic_load(&meta_failures) > 0; i++) {
+        assert_true(i < PATIENCE);
+        (void)poll(NULL, 0, 10);
+    }
+    reopen_db(fixture, MAP_SIZE);
+    assert_stored(fixture, "a", 3, 1, text("one"));
+    assert_int_equal(file_in_doubt, 0);
+    assert_int_equal(pages_written_in_doubt, 0);
+}
+
 static void a_journal_that_failed_is_tried_again(void **state)
 {
     struct fixture *fixture = *state;
@@ -260,6 +305,7 @@ int main(void)
         TEST(a_delete_makes_room_on_a_full_disk),
         TEST(starts_on_a_full_disk),
         TEST(a_failed_write_of_the_meta_page_is_no_end),
+        TEST(a_failed_meta_page_is_flushed_first),
         TEST(a_journal_that_failed_is_tried_again),
         TEST(a_block_that_cannot_be_read_is_damage),
         TEST_PLACED(a_full_disk_reads_promises_and_deletes),
