@@ -276,6 +276,9 @@ try read_trusts_a_failed_write $changes 's/note(Wrapper#wrapper{is_acknowledged 
     tree_read_safety_SUITE after_a_failed_write
 try read_needs_no_lease $changes 's/not quorate_tree_host:has_lease(.*;/Wrapper =:= none;/' \
     tree_read_safety_SUITE without_a_lease
+try message_is_not_stamped_first erl/tree/process/quorate_tree_hook.erl \
+    '/^    ok = note_arrival/d; s/^    received(Message, Hook)\./    note_arrival({in}, Hook), &/' \
+    tree_timers_SUITE a_taken_timer_outdates_a_reading
 # name, what sed changes, case
 try_shortcut() {
     try "shortcut_misses_$1" erl/tree/process/quorate_tree_baseline.erl "$2" tree_shortcut_SUITE "$3"

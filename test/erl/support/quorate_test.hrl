@@ -12,6 +12,6 @@
         quorate_ct:await(??Pattern, fun() ->
             case Expression of
                 Pattern = Match__ -> {true, Match__};
-                Other__ -> ct:log("~p", [Other__]), false
+                Other__ -> ct:log("~p", [Other__]), {last, Other__}
             end
         end)).

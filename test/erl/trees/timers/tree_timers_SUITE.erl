@@ -24,7 +24,7 @@ cases() ->
      a_revert_keeps_the_time_left, a_revert_holds_overdue_timers, held_timeouts_of_a_machine,
      work_waits_for_the_state, a_root_exits_before_its_restore,
      a_slow_init_has_no_successors, a_slow_continue_has_no_successors,
-     timers_fire_during_a_move, restored_messages_come_first,
+     timers_fire_during_a_move, restored_messages_come_first, a_taken_timer_outdates_a_reading,
      an_idle_tree_is_not_written, carry_state, format_2].
 
 each_timer_fires_once(Config) -> on_node(Config, fun() ->
@@ -162,6 +162,25 @@ timers_fire_during_a_move(Config) -> on_node(Config, fun() ->
     ok = call(a, [{timer, N, N} || N <- Numbers]),
     ?awaitMatch([], begin cycle(), awaited() end),
     ?assertEqual({[], []}, {Numbers -- state(a), state(a) -- Numbers})
+end).
+
+%% A reading leaves out a timer that has fired. If the server then looked as if it were at rest, a
+%% save would have neither the timer nor its effect.
+a_taken_timer_outdates_a_reading(Config) -> on_node(Config, fun() ->
+    create([child(a)]),
+    ok = call(a, [{timer, ?HOUR, ring}]),
+    cycle(),
+    save(),
+    Stamps = quorate_tree_hook:stamps(whereis(a)),
+    Before = quorate_tree_hook:stamp(Stamps),
+    ok = sys:suspend(quorate_tree_collector),
+    try
+        a ! ring,
+        ?awaitMatch({_, {gen, do_call, _}}, process_info(whereis(a), current_function)),
+        ?assert(quorate_tree_hook:stamp(Stamps) > Before)
+    after
+        ok = sys:resume(quorate_tree_collector)
+    end
 end).
 
 %% The others keep their order too, including a few that arrive meanwhile. The reductions vary the
