@@ -546,12 +546,15 @@ output(Port, OsPid, Text, Timeout) ->
 
 %% Waiting
 
--spec await(term(), fun(() -> boolean() | {true, Value})) -> true | Value.
+%% If the wait fails, its message has the last Seen.
+-type check(Value) :: fun(() -> boolean() | {true, Value} | {last, Seen :: term()}).
+
+-spec await(term(), check(Value)) -> true | Value.
 await(What, Check) ->
     await(What, Check, ?WAIT_MS).
 
 %% Until Check() gives true or {true, Value}.
--spec await(term(), fun(() -> boolean() | {true, Value}), pos_integer()) -> true | Value.
+-spec await(term(), check(Value), pos_integer()) -> true | Value.
 await(What, Check, TimeoutMs) ->
     test_cluster:await(What, Check, TimeoutMs).
 
