@@ -63,7 +63,7 @@ enum {
     COMMAND_VERSION_7 = 7,
     /* Adds the commands since 93. */
     COMMAND_VERSION_8 = 8,
-    /* Open until 0.13.0: README.md lists its rules. */
+    /* README.md lists its commands and rules. */
     COMMAND_VERSION_9 = 9,
     /* The newest that this program knows. */
     COMMAND_VERSION_MAX = COMMAND_VERSION_9

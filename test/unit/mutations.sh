@@ -263,5 +263,8 @@ try restore_counts_new_copies c_src/command/command_backups.c \
     command/command_backups_test a_new_copy_does_not_block_the_restore
 try meta_page_is_not_flushed c_src/store/state/state_db_env.c 's/disk_fdatasync(fd) == 0 ?/true ?/' \
     store/state/state_db_disk_test a_failed_meta_page_is_flushed_first
+try hold_is_not_taken_back c_src/node/membership/versions.c \
+    's/link->version.was_told_held != is_held/is_held \&\& !link->version.was_told_held/' \
+    node/membership/versions_test a_hold_between_two_ticks_is_taken_back
 
 conclude

@@ -37,6 +37,7 @@ struct link_version {
      * two waits to join the other's. */
     bool shares_cluster;
     bool is_held;
+    bool was_told_held;  /* `is_held` in our last message to it */
     uint32_t ready_for;  /* a version; 0: none */
     uint64_t ready_term; /* term of the leader that asked */
     uint64_t waiting_ms; /* since when it waits to become a member, until it

@@ -246,8 +246,8 @@ void version_hold_tick(struct node *node)
                  hold->was_held ? "cluster_version_held"
                                 : "cluster_version_free",
                  "version=%u", node->machine.version);
-        versions_tell_all(node);
     }
+    versions_tell_hold(node);
     if (hold->wanted == 0 || node->now_ms >= hold->answer_ms) {
         answer_calls(node);
     }

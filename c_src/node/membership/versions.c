@@ -49,15 +49,18 @@ static void say(struct node *node, struct link *link, enum version_word word,
     version_message_encode(&content, &message);
     if (buf_error(&content) == 0) {
         links_send_binary(node, link, "version", buf_bytes(&content));
+        link->version.was_told_held = message.is_held;
     }
     buf_close(&content);
 }
 
-void versions_tell_all(struct node *node)
+void versions_tell_hold(struct node *node)
 {
+    bool is_held = version_hold_is_on(node);
+
     for (struct link *link = links_next(node, NULL); link != NULL;
          link = links_next(node, link)) {
-        if (link->member != NULL) {
+        if (link->member != NULL && link->version.was_told_held != is_held) {
             say(node, link, VERSION_KNOWN, 0);
         }
     }

@@ -75,8 +75,10 @@ void versions_tick(struct node *node);
 /* Returns whether all members support a version, or may be about to say so. */
 bool versions_expect(const struct node *node, uint32_t version);
 
-/* Sends this member's versions to all members. */
-void versions_tell_all(struct node *node);
+/* Corrects what each member last heard from this one about the hold. A member
+ * that catches up can apply a hold, greet a peer and apply the release within
+ * one tick, so it isn't enough to look for a change between ticks. */
+void versions_tell_hold(struct node *node);
 
 /* Appends the answer of `cluster_version`. */
 void versions_put_info(const struct node *node, struct buf *result);

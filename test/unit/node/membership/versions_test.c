@@ -137,6 +137,26 @@ static void who_holds_it_does_not_get_ready(void **state)
     await(f, heard(leader, VERSION_READY, &message) == 1);
 }
 
+/* A member that catches up applies a hold and its release in quick succession.
+ * A leader that had heard only of the hold would never raise the version. */
+static void a_hold_between_two_ticks_is_taken_back(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *leader = puppet_join(f, 0, SECOND);
+    struct version_hold *hold = &f->node->membership->versions.hold;
+    struct link *link = links_next(f->node, NULL);
+    struct version_message message = {0};
+    uint32_t before;
+
+    fixture_pass(f, SOON_MS);
+    before = heard(leader, VERSION_KNOWN, &message);
+    hold->has_file = true;
+    versions_after_welcome(f->node, link);
+    hold->has_file = false;
+    await(f, heard(leader, VERSION_KNOWN, &message) == before + 2);
+    assert_false(message.is_held);
+}
+
 /* --- Peers of other clusters ---------------------------------------------- */
 
 static const struct version_message newest = {.word = VERSION_KNOWN,
@@ -239,6 +259,7 @@ int main(void)
         TEST(it_is_ready_when_its_directory_is, puppet_set_up),
         TEST(a_leader_that_is_lost_raises_nothing, puppet_set_up),
         TEST(who_holds_it_does_not_get_ready, puppet_set_up),
+        TEST(a_hold_between_two_ticks_is_taken_back, puppet_set_up),
         TEST(a_member_learns_the_version_of_its_cluster, puppet_set_up),
         TEST(a_member_ignores_the_version_of_another_cluster, puppet_set_up),
         TEST(only_its_own_cluster_is_told_the_version, puppet_set_up),
