@@ -94,6 +94,33 @@ static bool may_be_outdated(size_t id, const struct command *command)
            (fact->is_exposed || fact->is_lost || fact->is_outdated);
 }
 
+/* Returns whether a holder has the entry with which an id is evicted. */
+static bool is_on_a_holder(size_t id)
+{
+    const struct evicted_set *holders = entry_holders(&world.committed);
+    const struct fact *fact = &world.facts[id];
+
+    for (size_t i = 0; i < holders->count && fact->evicted != 0; i++) {
+        const struct packet item =
+            disk_item(&world.hosts[holders->replicas[i] - 1], id);
+
+        if (bytes_equal(packet_bytes(&item), packet_bytes(&fact->item))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* guarantees.md: "All members lose the entry of an evicted sandbox, and
+ * PostgreSQL loses the deletion of an earlier row with its id". */
+static bool is_lost_in_both_stores(size_t id, const struct command *command)
+{
+    const struct fact *fact = &world.facts[id];
+
+    return command->type == COMMAND_ADOPT && fact->store == ENTRIES_MEMBERS &&
+           fact->is_doubtful && fact->is_damaged && !is_on_a_holder(id);
+}
+
 /* A sandbox that has lost its state is evicted and loaded like any other. */
 static bool is_newest_entry(const struct fact *fact,
                             const struct command *command)
@@ -115,7 +142,8 @@ void oracle_arrived(size_t id, const struct command *command)
         forget(fact);
     } else if (command->type == COMMAND_KEPT_STATES) {
         check_adopted(id, sandbox);
-    } else if (may_be_outdated(id, command)) {
+    } else if (may_be_outdated(id, command) ||
+               is_lost_in_both_stores(id, command)) {
         fact->is_lost = true;
     } else if (!must_exist(fact)) {
         /* In a lost bucket, a row whose deletion is due may be adopted. */
@@ -320,18 +348,7 @@ static bool is_behind_horizon(const struct host *host)
  * of them finds the bucket sound, and other reads miss the entry. */
 static bool is_left_on_a_minority(size_t id)
 {
-    const struct evicted_set *holders = entry_holders(&world.committed);
-    const struct fact *fact = &world.facts[id];
-
-    for (size_t i = 0; i < holders->count && fact->evicted != 0; i++) {
-        const struct packet item =
-            disk_item(&world.hosts[holders->replicas[i] - 1], id);
-
-        if (bytes_equal(packet_bytes(&item), packet_bytes(&fact->item))) {
-            return !are_items_right(id);
-        }
-    }
-    return false;
+    return is_on_a_holder(id) && !are_items_right(id);
 }
 
 /* A majority that includes a current file believes its items. That is wrong
