@@ -83,6 +83,11 @@ MAIN_OBJECT := $B/c_src/cli/main.o
 
 # --- How to compile ----------------------------------------------------------
 
+# Without the second flag, GCC leaves the bytes of a union that an initializer doesn't name as they
+# were. The compilers that lack it clear them anyway. `deps-build` may install the compiler first.
+C23 := -std=c23 -fzero-init-padding-bits=all
+STANDARD = $(eval STANDARD := $$(shell $(CC) $(C23) -fsyntax-only -xc /dev/null 2>/dev/null && \
+    echo $(C23) || echo -std=c2x -include base/before_c23.h))$(STANDARD)
 WARNINGS := -Wall -Wextra -Wpedantic -Wshadow -Wconversion -Wsign-conversion \
     -Wstrict-prototypes -Wmissing-prototypes -Wold-style-definition \
     -Wpointer-arith -Wcast-align -Wcast-qual -Wformat=2 -Wundef -Wvla \
@@ -155,7 +160,7 @@ CPPFLAGS += -D_GNU_SOURCE -Ic_src -isystem $(EI)/include \
 MEMBER_RESERVE_MIB := $(shell sed -n 's/^-define(MEMBER_RESERVE_MIB, \([0-9]*\))\./\1/p' \
     erl/agent/quorate_admission.erl)
 CPPFLAGS += -DMEMBER_RESERVE_MIB=$(MEMBER_RESERVE_MIB)
-CFLAGS = -std=c11 $(OPTIMIZE_$(MODE)) $(WARNINGS) $(HARDENING) $(FOLDER_FLAGS) $(EXTRA_CFLAGS)
+CFLAGS = $(STANDARD) $(OPTIMIZE_$(MODE)) $(WARNINGS) $(HARDENING) $(FOLDER_FLAGS) $(EXTRA_CFLAGS)
 # musl takes the default stack size of threads from the program; else it is 128 KiB.
 LDFLAGS += $(if $(filter fuzz,$(MODE)),,-pie) -Wl,-z,relro,-z,now \
     -Wl,-z,noexecstack,-z,stack-size=1048576 -L$(EI)/lib
@@ -181,7 +186,7 @@ remember = $(Q)mkdir -p $(@D); new=$$(mktemp -u $@.XXXXXX); printf '%s\n' $1 >$$
 
 .PHONY: FORCE
 FORCE:
-$B/flags: FORCE
+$B/flags: FORCE | deps-build
 	$(call remember,'$(CC) $(CPPFLAGS) $(CFLAGS) $(HOT_$(MODE))')
 # A text in the place of an archive tells the linker where to look.
 LLHTTP_ARCHIVE := $B/libllhttp.a
@@ -318,7 +323,7 @@ dist: deps-dist
 
 # With the flags of the plain build, also for the tests.
 compile_commands.json: FORCE
-	$(Q)find c_src test -name '*.c' | sort | awk -v flags='$(CPPFLAGS) -Itest -std=c11' '{ \
+	$(Q)find c_src test -name '*.c' | sort | awk -v flags='$(CPPFLAGS) -Itest -std=c2x -include base/before_c23.h' '{ \
 	    printf "%s{\"directory\": \"$(CURDIR)\", \"file\": \"%s\", ", NR == 1 ? "[" : ",\n", $$0; \
 	    printf "\"command\": \"$(CC) %s -c %s\"}", flags, $$0 } END { print "]" }' >$@
 

@@ -288,7 +288,7 @@ $B/peer/quorate_peer: $(call objects,$(PEER_SOURCES)) $(SHELL_OBJECTS) \
 TURNS_PROGRAMS := $B/turns/turns.so $B/bench/snapshot_bench
 $B/turns/turns.so: test/lib/turns/turns.c $B/flags
 	@mkdir -p $(@D)
-	$(Q)$(CC) $(CPPFLAGS) -std=c11 -O2 $(WARNINGS) -fPIC -shared -o $@ $< -ldl
+	$(Q)$(CC) $(CPPFLAGS) $(STANDARD) -O2 $(WARNINGS) -fPIC -shared -o $@ $< -ldl
 
 # --- Chaos ---------------------------------------------------------------------
 
@@ -296,7 +296,7 @@ CHAOS_PROGRAMS := $B/chaos/preload.so $B/chaos/delay
 erl-mutations chaos-mutations: $(CHAOS_PROGRAMS)
 $B/chaos/preload.so: test/chaos/preload.c $B/flags
 	@mkdir -p $(@D)
-	$(Q)$(CC) $(CPPFLAGS) -std=c11 -O2 $(WARNINGS) -fPIC -shared -o $@ $< -ldl
+	$(Q)$(CC) $(CPPFLAGS) $(STANDARD) -O2 $(WARNINGS) -fPIC -shared -o $@ $< -ldl
 $B/chaos/delay: $B/test/chaos/delay.o $B/link
 	@mkdir -p $(@D)
 	$(call link)
@@ -343,14 +343,19 @@ test-changed: $(TESTED)
 # The second half of test-changed.
 test-races: $(TESTED)
 	$(Q)$(runner:run=races) $(BASE)
-check: deps-check all erl
+# The checks depend on the compiler's warnings, sanitizers and analyzer.
+.PHONY: gcc-16
+gcc-16: | deps-build
+	$(Q)[ "$$(echo __GNUC__ | $(CC) -E -P -)" -ge 16 ] || { \
+	    echo "quorate: the checks need GCC 16 or later; .ci/gcc.sh installs it" >&2; exit 69; }
+check: gcc-16 deps-check all erl
 	$(Q)$(runner) $@ check
 .PHONY: check-release models
 # What has passed counts until a file changes, unless KEEP_PASSED=1.
 sources_sum = $(shell git ls-files -z --cached --others --exclude-standard ':!test/runner/times' | \
     LC_ALL=C sort -z | xargs -0 cat 2>/dev/null | cksum | tr ' ' -)
 # Several jobs link against this archive, and must not build it at the same time.
-check-release: $(TESTED) $B/libquorate_shell.a
+check-release: gcc-16 $(TESTED) $B/libquorate_shell.a
 	$(Q)test/runner/seeded '_build/check-release/$(sources_sum)' \
 	    env QUORATE_REQUIRE_NETNS=1 QUORATE_REQUIRE_OTP27=1 TIMES=$(or $(TIMES),write) \
 	    MUTATIONS=$(or $(MUTATIONS),changed) $(runner) $@ medium long check release

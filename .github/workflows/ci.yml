@@ -24,13 +24,14 @@ jobs:
           # The tests of upgrades build earlier versions.
           fetch-depth: 0
       - run: git config --global --add safe.directory "$PWD"
-      # For the newer releases of Erlang and Elixir that the tests install from conda-forge.
+      # For GCC 16, and the newer releases of Erlang and Elixir, which come from conda-forge.
       - run: apt-get install -y --no-install-recommends bzip2 curl
       - uses: mamba-org/setup-micromamba@v2.0.5
         with:
           micromamba-version: 2.1.1-0
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
+      - run: .ci/gcc.sh /opt/gcc && echo /opt/gcc/commands >>"$GITHUB_PATH"
       - run: .ci/run
       - if: failure()
         run: tar -czf logs.tgz _build/test-logs

@@ -31,6 +31,14 @@ jobs:
           # Some mutations are found beside an earlier version.
           fetch-depth: 0
       - run: git config --global --add safe.directory "$PWD"
+      # For GCC 16, and the newer releases of Erlang and Elixir, which come from conda-forge.
+      - run: apt-get install -y --no-install-recommends bzip2 curl
+      - uses: mamba-org/setup-micromamba@v2.0.5
+        with:
+          micromamba-version: 2.1.1-0
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
+      - run: .ci/gcc.sh /opt/gcc && echo /opt/gcc/commands >>"$GITHUB_PATH"
       - run: make check-release MUTATIONS=all ONLY=${{ matrix.kind }}
         env:
           SEED: ${{ inputs.seed }}

@@ -15,7 +15,6 @@
 #include "registry/registry.h"
 #include "registry/release_limits.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum {

@@ -10,7 +10,6 @@
 #include "placement/placement.h"
 #include "registry/registry.h"
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -6,8 +6,6 @@
 
 #include "backup/storage.h"
 
-#include <stdbool.h>
-
 enum { S3_TEXT_SIZE = 1024, S3_TOKEN_SIZE = 8192 };
 
 struct s3_credentials {

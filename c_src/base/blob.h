@@ -9,8 +9,6 @@
 #include "base/buf.h"
 #include "base/bytes.h"
 
-#include <stdbool.h>
-
 struct blob;
 
 /* Makes a blob of the bytes of `buf`, which is empty then, with one reference.

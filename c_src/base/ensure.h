@@ -11,7 +11,8 @@ _Noreturn void ensure_failed(const char *condition, const char *file, int line);
 #define ensure(condition) \
     ((condition) ? (void)0 : ensure_failed(#condition, __FILE__, __LINE__))
 
-/* Marks a branch that no input can reach. */
-#define unreachable() ensure_failed("unreachable", __FILE__, __LINE__)
+/* Marks a branch that no input can reach. Don't use C23's unreachable(), which
+ * checks nothing. */
+#define ensure_unreachable() ensure_failed("unreachable", __FILE__, __LINE__)
 
 #endif

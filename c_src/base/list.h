@@ -4,7 +4,6 @@
 #ifndef QUORATE_BASE_LIST_H
 #define QUORATE_BASE_LIST_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 struct list {

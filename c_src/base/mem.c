@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-static _Thread_local uint64_t allocations_left = UINT64_MAX;
+static thread_local uint64_t allocations_left = UINT64_MAX;
 
 static int may_allocate(void)
 {

@@ -4,7 +4,6 @@
 #define QUORATE_BASE_NUMBERS_H
 
 #include <endian.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <string.h>

@@ -5,7 +5,6 @@
 
 #include "cli/arguments/options.h"
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

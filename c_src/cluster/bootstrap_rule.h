@@ -11,7 +11,6 @@
 
 #include "consensus/membership.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #ifdef RAFT_MUTATIONS

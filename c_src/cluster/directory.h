@@ -7,7 +7,6 @@
 #include "base/attr.h"
 #include "base/bytes.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum {

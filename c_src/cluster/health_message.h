@@ -19,7 +19,6 @@
 #include "base/buf.h"
 #include "base/bytes.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum {

@@ -15,7 +15,6 @@
 #include "cluster/directory.h"
 #include "cluster/location.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum { MEMBERS_MAX = DIRECTORY_MAX };

@@ -10,7 +10,7 @@
 
 enum { RTT_MAX_US = 60 * 1000 * 1000 }; /* longer times are not valid */
 
-_Static_assert(REACH_MAX <= 16, "sets of members are 16 bits");
+static_assert(REACH_MAX <= 16, "sets of members are 16 bits");
 
 /* --- Members -------------------------------------------------------------- */
 
@@ -426,7 +426,7 @@ static int handle(struct reach *reach, const struct reach_event *event,
         }
         return 0;
     }
-    unreachable();
+    ensure_unreachable();
 }
 
 int reach_step(struct reach *reach, const struct reach_event *event,

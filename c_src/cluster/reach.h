@@ -33,7 +33,6 @@
 #include "base/bytes.h"
 #include "cluster/reach_report.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum {

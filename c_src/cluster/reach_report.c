@@ -5,8 +5,6 @@
 #include "base/err.h"
 #include "base/fields.h"
 
-#include <stdbool.h>
-
 /* After the version; then each member has its id and its row. */
 static const struct field head_fields[] = {
     FIELD_U64(reach_report, stamp_us),

@@ -32,7 +32,6 @@
 #include "consensus/membership.h"
 #include "consensus/spread.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum {

@@ -3,8 +3,6 @@
 
 #include "base/numbers.h"
 
-#include <assert.h>
-
 static_assert((int)VOTER_PLAN_MEMBERS_MAX <= (int)SPREAD_MEMBERS_MAX,
               "a spread has all members");
 static_assert(MEMBERSHIP_VOTERS_MAX + MEMBERSHIP_LEARNERS_MAX <= SPREAD_SET_MAX,

@@ -13,8 +13,6 @@
 #include "registry/evicted.h"
 #include "registry/locks.h"
 
-#include <stdbool.h>
-
 /* Deliberate bugs that the simulator must find; see test/sim/mutations.sh. */
 enum command_mutation {
     COMMAND_MUTATION_NONE,

@@ -161,7 +161,7 @@ const struct cluster_table cluster_tables[] = {
 };
 
 enum { COUNT = sizeof(cluster_tables) / sizeof(cluster_tables[0]) };
-_Static_assert((int)COUNT <= (int)CLUSTER_TABLES_MAX, "raise the maximum");
+static_assert((int)COUNT <= (int)CLUSTER_TABLES_MAX, "raise the maximum");
 const size_t cluster_table_count = COUNT;
 
 const struct cluster_table *cluster_table_find(struct bytes name)

@@ -31,7 +31,6 @@
 #include "registry/takeover.h"
 #include "security/revocations.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define COMMAND_NUMBER(name, number, ...) COMMAND_##name = (number),

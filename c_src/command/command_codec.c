@@ -14,7 +14,7 @@
 
 enum { HAS_REQUEST = 0x80 /* in the type */ };
 
-_Static_assert((int)COMMAND_TYPE_LAST < (int)HAS_REQUEST, "a type has 7 bits");
+static_assert((int)COMMAND_TYPE_LAST < (int)HAS_REQUEST, "a type has 7 bits");
 
 #define LIST(...)              \
     (const struct field[])     \

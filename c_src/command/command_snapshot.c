@@ -18,22 +18,22 @@
 /* More than the numbers in a worker's record or a sandbox's extras take. */
 enum { NUMBERS_SIZE_MAX = 1024 };
 
-_Static_assert(NUMBERS_SIZE_MAX + REGISTRY_NODE_SIZE_MAX +
-                       REGISTRY_PROCESS_SIZE_MAX + REGISTRY_LABELS_SIZE_MAX +
-                       RELEASE_OFFER_SIZE_MAX <=
-                   SNAPSHOT_RECORD_SIZE_MAX,
-               "every worker fits into a record");
-_Static_assert(1 + 5 * 4 + REGISTRY_ID_SIZE_MAX + REGISTRY_SPEC_SIZE_MAX +
-                       REGISTRY_OPTIONS_SIZE_MAX + REGISTRY_PID_SIZE_MAX +
-                       REGISTRY_REASON_SIZE_MAX + 4 + 3 * 8 + 2 * 4 + 5 +
-                       REGISTRY_REPLICAS_MAX * 8 + 1 + 1 + 2 * 8 + 1 +
-                       REGISTRY_REPLICAS_MAX * 8 + 1 + 4 + NUMBERS_SIZE_MAX <=
-                   SNAPSHOT_RECORD_SIZE_MAX,
-               "every sandbox fits into a record");
-_Static_assert(1 + 3 * 4 + REGISTRY_NAME_SIZE_MAX + REGISTRY_PID_SIZE_MAX +
-                       REGISTRY_META_SIZE_MAX + 4 + 2 * 8 <=
-                   SNAPSHOT_RECORD_SIZE_MAX,
-               "every name fits into a record");
+static_assert(NUMBERS_SIZE_MAX + REGISTRY_NODE_SIZE_MAX +
+                      REGISTRY_PROCESS_SIZE_MAX + REGISTRY_LABELS_SIZE_MAX +
+                      RELEASE_OFFER_SIZE_MAX <=
+                  SNAPSHOT_RECORD_SIZE_MAX,
+              "every worker fits into a record");
+static_assert(1 + 5 * 4 + REGISTRY_ID_SIZE_MAX + REGISTRY_SPEC_SIZE_MAX +
+                      REGISTRY_OPTIONS_SIZE_MAX + REGISTRY_PID_SIZE_MAX +
+                      REGISTRY_REASON_SIZE_MAX + 4 + 3 * 8 + 2 * 4 + 5 +
+                      REGISTRY_REPLICAS_MAX * 8 + 1 + 1 + 2 * 8 + 1 +
+                      REGISTRY_REPLICAS_MAX * 8 + 1 + 4 + NUMBERS_SIZE_MAX <=
+                  SNAPSHOT_RECORD_SIZE_MAX,
+              "every sandbox fits into a record");
+static_assert(1 + 3 * 4 + REGISTRY_NAME_SIZE_MAX + REGISTRY_PID_SIZE_MAX +
+                      REGISTRY_META_SIZE_MAX + 4 + 2 * 8 <=
+                  SNAPSHOT_RECORD_SIZE_MAX,
+              "every name fits into a record");
 
 /* Begins a record, and returns the offset of its length. */
 static size_t open_record(struct command_snapshot *snapshot,

@@ -17,8 +17,6 @@
 #include "base/buf.h"
 #include "command/command.h"
 
-#include <stdbool.h>
-
 struct command_snapshot {
     struct command_machine *machine; /* NULL: there is no snapshot */
     struct buf bytes; /* encoded; the caller takes and clears them */

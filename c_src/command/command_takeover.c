@@ -5,8 +5,8 @@
 #include "registry/conflict_copies.h"
 #include "registry/tables.h"
 
-_Static_assert((int)TAKEOVER_LEAVERS_MAX > (int)DIRECTORY_MAX,
-               "one of the leavers is no member any more");
+static_assert((int)TAKEOVER_LEAVERS_MAX > (int)DIRECTORY_MAX,
+              "one of the leavers is no member any more");
 
 static int begin(struct apply *apply)
 {

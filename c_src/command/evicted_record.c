@@ -47,9 +47,8 @@ static const struct field bucket_fields[] = {
     {0},
 };
 
-_Static_assert(3 + EVICTED_BUCKETS * (2 + 3 * 8 + 1) <=
-                   SNAPSHOT_RECORD_SIZE_MAX,
-               "the buckets of a store fit into a record");
+static_assert(3 + EVICTED_BUCKETS * (2 + 3 * 8 + 1) <= SNAPSHOT_RECORD_SIZE_MAX,
+              "the buckets of a store fit into a record");
 
 static const struct field key_fields[] = {
     FIELD_U8_IN(tally_key, store, 0, ENTRY_STORES - 1),

@@ -10,8 +10,6 @@
 #include "command/command.h"
 #include "command/snapshot_record.h"
 
-#include <stdbool.h>
-
 void merges_put_source(struct buf *bytes, const struct merge_source *source);
 
 /* Restores one of these records. ERR_MALFORMED, ERR_LIMIT, ERR_NOMEM. */

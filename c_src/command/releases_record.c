@@ -14,12 +14,12 @@ enum {
                           RELEASE_REASON_SIZE_MAX + 6 * 8 + 7 * 4 + 8,
 };
 
-_Static_assert(4 * 8 + 2 + RELEASE_APPS_MAX * 2 * ONE_OFFER_SIZE_MAX +
-                       RELEASE_DEPLOYMENTS_MAX * DEPLOYMENT_SIZE_MAX <=
-                   RELEASE_TABLE_SIZE_MAX,
-               "the largest table fits");
-_Static_assert(RELEASE_APPS_MAX *ONE_OFFER_SIZE_MAX <= RELEASE_OFFER_SIZE_MAX,
-               "a worker may offer all applications");
+static_assert(4 * 8 + 2 + RELEASE_APPS_MAX * 2 * ONE_OFFER_SIZE_MAX +
+                      RELEASE_DEPLOYMENTS_MAX * DEPLOYMENT_SIZE_MAX <=
+                  RELEASE_TABLE_SIZE_MAX,
+              "the largest table fits");
+static_assert(RELEASE_APPS_MAX * ONE_OFFER_SIZE_MAX <= RELEASE_OFFER_SIZE_MAX,
+              "a worker may offer all applications");
 
 static const struct field head_fields[] = {
     FIELD_U64(releases, revision),

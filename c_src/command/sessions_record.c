@@ -11,9 +11,9 @@
 
 enum { OUTCOME_SIZE = 2 + 8 + 8 + 1, OUTCOMES_A_RECORD = 2048 };
 
-_Static_assert(1 + OUTCOMES_A_RECORD * OUTCOME_SIZE <= SNAPSHOT_RECORD_SIZE_MAX,
-               "a record has room for its outcomes");
-_Static_assert(SESSION_WINDOW - 1 <= UINT16_MAX, "a distance fits");
+static_assert(1 + OUTCOMES_A_RECORD * OUTCOME_SIZE <= SNAPSHOT_RECORD_SIZE_MAX,
+              "a record has room for its outcomes");
+static_assert(SESSION_WINDOW - 1 <= UINT16_MAX, "a distance fits");
 
 /* The results of commands. New ones are added at the end. */
 static const int codes[] = {
@@ -47,7 +47,7 @@ static uint8_t code_of(int rv)
             return (uint8_t)i;
         }
     }
-    unreachable();
+    ensure_unreachable();
 }
 
 static const struct field session_fields[] = {

@@ -7,8 +7,6 @@
 #include "base/fields.h"
 #include "command/sessions.h"
 
-#include <stdbool.h>
-
 /* The position in the sessions that are being written. All 0 at the start. */
 struct sessions_place {
     uint32_t session;

@@ -210,9 +210,9 @@ static int take_takeover(struct command_machine *machine, struct fields *fields,
 const struct extra machine_extras[] = {MACHINE_EXTRAS(AS_EXTRA){0}};
 
 #define AS_ROOM(tag, size_max, ...) uint8_t room_##tag[HEAD_SIZE + (size_max)];
-_Static_assert(1 + sizeof(struct {MACHINE_EXTRAS(AS_ROOM)}) <=
-                   SNAPSHOT_RECORD_SIZE_MAX,
-               "all extras of the cluster fit into their one record");
+static_assert(1 + sizeof(struct {MACHINE_EXTRAS(AS_ROOM)}) <=
+                  SNAPSHOT_RECORD_SIZE_MAX,
+              "all extras of the cluster fit into their one record");
 
 /* --- Workers -------------------------------------------------------------- */
 

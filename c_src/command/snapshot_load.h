@@ -11,8 +11,6 @@
 #include "base/buf.h"
 #include "command/cluster_tables.h"
 
-#include <stdbool.h>
-
 struct snapshot_load {
     struct command_machine *machine; /* the caller's */
     struct buf record;               /* the beginning of the next record */

@@ -7,8 +7,6 @@
 #include "base/fields.h"
 #include "command/snapshot_load.h"
 
-#include <stdbool.h>
-
 /* Adds the copy of a record. ERR_MALFORMED, ERR_LIMIT, ERR_NOMEM. */
 int snapshot_load_add_copy(struct snapshot_load *load,
                            struct fields *fields) MUST_USE;

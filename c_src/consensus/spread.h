@@ -12,7 +12,6 @@
 #ifndef QUORATE_CONSENSUS_SPREAD_H
 #define QUORATE_CONSENSUS_SPREAD_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -414,7 +414,7 @@ static size_t put_exit_reason(const struct call *call,
     case CALL_GEN_CAST:
     case CALL_BLOCK:
     case CALL_REX:
-        unreachable();
+        ensure_unreachable();
     }
     return 0;
 }

@@ -9,7 +9,6 @@
 #ifndef QUORATE_DIST_CHUNK_WINDOW_H
 #define QUORATE_DIST_CHUNK_WINDOW_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

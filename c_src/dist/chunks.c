@@ -14,8 +14,8 @@ enum {
     WINDOW_CHUNKS = 4, /* so the link is busy while one is acknowledged */
 };
 
-_Static_assert(CHUNK_WINDOW_MAX / WINDOW_CHUNKS <= CHUNKS_CHUNK_MAX,
-               "receivers refuse larger chunks");
+static_assert(CHUNK_WINDOW_MAX / WINDOW_CHUNKS <= CHUNKS_CHUNK_MAX,
+              "receivers refuse larger chunks");
 
 struct outgoing {
     struct list link; /* in `ready` or `sent` */

@@ -9,7 +9,6 @@
 #include "dist/control_form.h"
 #include "etf/validate.h"
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -11,8 +11,8 @@
 #include "dist/handshake_digest.h"
 #include "dist/node_name.h"
 
-_Static_assert((int)HANDSHAKE_NODE_NAME_MAX == (int)NODE_NAME_SIZE_MAX,
-               "one limit for node names");
+static_assert((int)HANDSHAKE_NODE_NAME_MAX == (int)NODE_NAME_SIZE_MAX,
+              "one limit for node names");
 
 enum {
     TAG_NAME = 'N',

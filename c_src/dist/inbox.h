@@ -18,7 +18,6 @@
 #include "base/bytes.h"
 #include "base/map.h"
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

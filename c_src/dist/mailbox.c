@@ -241,9 +241,9 @@ static const struct {
              {"net_kernel", on_net_kernel}};
 
 static const char *const promised[] = {INBOX_NAMES};
-_Static_assert(sizeof(promised) / sizeof(promised[0]) ==
-                   sizeof(names) / sizeof(names[0]),
-               "every name has its handler");
+static_assert(sizeof(promised) / sizeof(promised[0]) ==
+                  sizeof(names) / sizeof(names[0]),
+              "every name has its handler");
 
 bool mailbox_has_name(struct bytes name)
 {

@@ -10,8 +10,6 @@
 #include "dist/inbox.h"
 #include "etf/reader.h"
 
-#include <stdbool.h>
-
 /* Functions with a `call` use its `spans`, which the caller has set. */
 
 enum message_form {

@@ -6,8 +6,6 @@
 #include "base/attr.h"
 #include "base/bytes.h"
 
-#include <stdbool.h>
-
 enum { NODE_NAME_SIZE_MAX = 255 }; /* bytes */
 
 /* Splits a name of 1 to 255 printable ASCII characters with one '@' between two

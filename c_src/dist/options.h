@@ -7,8 +7,6 @@
 #include "base/attr.h"
 #include "etf/reader.h"
 
-#include <stdbool.h>
-
 struct spawn_options {
     bool is_linked;
     bool is_monitored;

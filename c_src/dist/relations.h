@@ -24,7 +24,6 @@
 #include "base/list.h"
 #include "dist/inbox.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum relation_kind {

@@ -33,7 +33,7 @@ simultaneous_verdict(const struct simultaneous_connect *crossing)
          * again. */
         return HANDSHAKE_SIMULTANEOUS;
     }
-    unreachable();
+    ensure_unreachable();
 }
 
 bool simultaneous_holds(const struct simultaneous_connect *crossing)
@@ -56,7 +56,7 @@ bool simultaneous_is_over(const struct simultaneous_connect *crossing)
     case SIMULTANEOUS_ANSWERED:
         return false;
     }
-    unreachable();
+    ensure_unreachable();
 }
 
 enum simultaneous_dial simultaneous_dial_of(const struct handshake *handshake)

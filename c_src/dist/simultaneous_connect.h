@@ -16,8 +16,6 @@
 #include "base/bytes.h"
 #include "dist/handshake.h"
 
-#include <stdbool.h>
-
 /* The progress of our own attempt. */
 enum simultaneous_dial {
     SIMULTANEOUS_NONE,     /* there is no attempt */

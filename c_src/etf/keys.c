@@ -20,7 +20,6 @@
 #include "etf/reader.h"
 #include "etf/wire.h"
 
-#include <stdbool.h>
 #include <stddef.h>
 
 enum {

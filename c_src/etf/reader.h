@@ -18,7 +18,6 @@
 #include "etf/limits.h"
 #include "etf/spans.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Returns the defaults of etf/limits.h with `size_max` bytes. */

@@ -6,7 +6,6 @@
 #include "base/attr.h"
 #include "base/bytes.h"
 
-#include <stdbool.h>
 #include <stddef.h>
 
 /* Counts the characters: 0, or ERR_MALFORMED. */

@@ -15,7 +15,6 @@
 #include "etf/limits.h"
 #include "etf/spans.h"
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

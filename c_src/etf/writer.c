@@ -27,13 +27,13 @@ enum {
     REFERENCE_WORDS_MAX = 5 /* room in erlang_ref */
 };
 
-_Static_assert(sizeof(((erlang_pid *)NULL)->node) > ETF_ATOM_BYTES_MAX,
-               "a node name with its zero fits into erlang_pid");
-_Static_assert(sizeof(((erlang_ref *)NULL)->node) > ETF_ATOM_BYTES_MAX,
-               "a node name with its zero fits into erlang_ref");
-_Static_assert(sizeof(((erlang_ref *)NULL)->n) ==
-                   REFERENCE_WORDS_MAX * sizeof(uint32_t),
-               "a reference's words fit into erlang_ref");
+static_assert(sizeof(((erlang_pid *)NULL)->node) > ETF_ATOM_BYTES_MAX,
+              "a node name with its zero fits into erlang_pid");
+static_assert(sizeof(((erlang_ref *)NULL)->node) > ETF_ATOM_BYTES_MAX,
+              "a node name with its zero fits into erlang_ref");
+static_assert(sizeof(((erlang_ref *)NULL)->n) ==
+                  REFERENCE_WORDS_MAX * sizeof(uint32_t),
+              "a reference's words fit into erlang_ref");
 
 /* Callers have checked that ei can encode the arguments. `size_max` is the
  * longest encoding in bytes. */

@@ -9,8 +9,6 @@
 
 #include "http/site.h"
 
-#include <stdbool.h>
-
 struct health_check {
     const char *name; /* NULL: end of the table */
     /* Returns whether the check passes; otherwise puts the reason in `why`. */

@@ -8,7 +8,6 @@
 #include "base/bytes.h"
 
 #include <llhttp.h>
-#include <stdbool.h>
 #include <stddef.h>
 
 enum {

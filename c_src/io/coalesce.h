@@ -13,7 +13,6 @@
 #ifndef QUORATE_IO_COALESCE_H
 #define QUORATE_IO_COALESCE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -4,7 +4,6 @@
 #include "base/ensure.h"
 #include "base/err.h"
 
-#include <assert.h>
 #include <dlfcn.h>
 #include <pthread.h>
 #include <stdio.h>

@@ -12,7 +12,6 @@
 #include "base/attr.h"
 #include "base/buf.h"
 
-#include <stdbool.h>
 #include <stddef.h>
 
 enum { LIBRARY_FILES_MAX = 2, LIBRARY_REASON_SIZE_MAX = 256 };

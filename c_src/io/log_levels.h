@@ -9,7 +9,6 @@
 #include "base/bytes.h"
 #include "io/sys.h"
 
-#include <stdbool.h>
 #include <stddef.h>
 
 enum { LOG_LEVELS = LOG_DEBUG + 1, LOG_LEVEL_UNKNOWN = -1 };

@@ -5,7 +5,6 @@
 #ifndef QUORATE_IO_LOG_OUTPUT_H
 #define QUORATE_IO_LOG_OUTPUT_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

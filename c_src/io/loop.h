@@ -8,7 +8,6 @@
 #include "base/attr.h"
 #include "base/bytes.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct loop;

@@ -11,7 +11,6 @@
 #ifndef QUORATE_IO_POLLING_H
 #define QUORATE_IO_POLLING_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum {

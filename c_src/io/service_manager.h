@@ -6,7 +6,6 @@
 #ifndef QUORATE_IO_SERVICE_MANAGER_H
 #define QUORATE_IO_SERVICE_MANAGER_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct service_manager {

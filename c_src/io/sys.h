@@ -8,7 +8,6 @@
 #include "base/buf.h"
 #include "base/bytes.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define SYS_ALTERNATE_SUFFIX ".alt"

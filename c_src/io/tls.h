@@ -10,7 +10,6 @@
 #include "base/bytes.h"
 #include "security/revocations.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* The quorate command adds this to the name of the node whose certificate it

@@ -12,7 +12,6 @@
 #include "base/bytes.h"
 
 #include <openssl/x509.h>
-#include <stdbool.h>
 #include <stddef.h>
 
 /* Returns whether a node with this certificate may have the name: it is one of

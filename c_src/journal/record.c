@@ -17,7 +17,7 @@ enum {
         FIELD_COUNT
 };
 
-_Static_assert(FIELD_COUNT <= 32, "a set of fields is one number");
+static_assert(FIELD_COUNT <= 32, "a set of fields is one number");
 
 #define F(name) (UINT32_C(1) << BIT_##name)
 

@@ -149,7 +149,7 @@ int json_put_plain(struct buf *text, struct etf_reader *reader)
     case ETF_LIST:
         return ERR_BADARG;
     }
-    unreachable();
+    ensure_unreachable();
 }
 
 /* Appends a term as a JSON string. */

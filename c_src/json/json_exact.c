@@ -276,7 +276,7 @@ static const char *step(struct etf_reader *reader, enum etf_type type,
     case ETF_RECORD:
         return "a record";
     }
-    unreachable();
+    ensure_unreachable();
 }
 
 /* The elements of a term follow its header, so no stack is needed. */

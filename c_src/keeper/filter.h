@@ -4,8 +4,6 @@
 #ifndef QUORATE_KEEPER_FILTER_H
 #define QUORATE_KEEPER_FILTER_H
 
-#include <stdbool.h>
-
 /* Installs the filter in this process, and returns the descriptor of its
  * notifications, or -1 with errno. `hides_paths`: in a mount namespace a denied
  * read already fails at stat(), so that call is notified too. */

@@ -4,7 +4,6 @@
 #ifndef QUORATE_KEEPER_PLAN_H
 #define QUORATE_KEEPER_PLAN_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -6,7 +6,6 @@
 
 #include "base/numbers.h"
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -6,8 +6,6 @@
 
 #include "metrics/histogram.h"
 
-#include <stdbool.h>
-
 enum {
     CALL_SLOT_MS = 5000,
     CALL_SLOTS = 60,            /* that are over */

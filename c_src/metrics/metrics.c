@@ -90,7 +90,7 @@ static const char *suffix_of(enum metric_unit unit)
     case METRIC_PERMILLE:
         return "_ratio";
     }
-    unreachable();
+    ensure_unreachable();
 }
 
 static bool has_right_suffix(const struct metric *row)

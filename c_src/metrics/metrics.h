@@ -16,7 +16,6 @@
 #include "base/bytes.h"
 #include "metrics/histogram.h"
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

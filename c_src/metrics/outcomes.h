@@ -7,7 +7,6 @@
 #ifndef QUORATE_METRICS_OUTCOMES_H
 #define QUORATE_METRICS_OUTCOMES_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum {

@@ -75,7 +75,7 @@ static void put_number(struct buf *text, enum metric_unit unit, uint64_t value)
         put_fraction(text, value, 6);
         return;
     }
-    unreachable();
+    ensure_unreachable();
 }
 
 /* --- Escapes -------------------------------------------------------------- */

@@ -59,7 +59,7 @@ int libcurl_load(struct buf *error) MUST_USE;
 
 struct libcurl {
 /* NOLINTNEXTLINE(bugprone-macro-parentheses): it is a declarator */
-#define X(name) __typeof__(curl_##name) *name;
+#define X(name) typeof(curl_##name) *name;
     LIBCURL_FUNCTIONS(X)
 #undef X
 };

@@ -13,7 +13,6 @@
 #include "base/buf.h"
 #include "base/bytes.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum {

@@ -14,7 +14,7 @@ enum {
     COUNT_PARTS = 16,  /* or one of so many parts, if that is more */
 };
 
-_Static_assert(100 / COUNT_PARTS < PLANNER_ABOVE_MEAN, "see balance.h");
+static_assert(100 / COUNT_PARTS < PLANNER_ABOVE_MEAN, "see balance.h");
 
 static bool competes(const struct placement_candidate *row)
 {

@@ -6,7 +6,6 @@
 #ifndef QUORATE_PLACEMENT_CALENDAR_H
 #define QUORATE_PLACEMENT_CALENDAR_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Zeros: the clock was not read yet. */

@@ -5,7 +5,6 @@
 #ifndef QUORATE_PLACEMENT_REACHABILITY_H
 #define QUORATE_PLACEMENT_REACHABILITY_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -5,8 +5,6 @@
 #include "base/numbers.h"
 #include "placement/placement.h"
 
-#include <stdbool.h>
-
 size_t placement_choose_replica_set(const struct placement_replica_set *state,
                                     uint64_t *ret_chosen)
 {

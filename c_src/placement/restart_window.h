@@ -11,7 +11,6 @@
 #ifndef QUORATE_PLACEMENT_RESTART_WINDOW_H
 #define QUORATE_PLACEMENT_RESTART_WINDOW_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Zeros: nothing is known yet. */

@@ -5,7 +5,6 @@
 #ifndef QUORATE_PLACEMENT_UNSCHEDULABLE_H
 #define QUORATE_PLACEMENT_UNSCHEDULABLE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

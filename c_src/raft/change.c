@@ -282,7 +282,7 @@ void change_advance(struct raft *raft)
     case MEMBERSHIP_CHANGE_FAILED:
         break;
     }
-    unreachable();
+    ensure_unreachable();
 }
 
 void change_abandon(struct raft *raft)

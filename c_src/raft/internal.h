@@ -34,7 +34,6 @@
 #include "raft/pending_writes.h"
 #include "raft/raft.h"
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -5,7 +5,6 @@
 #include "base/err.h"
 #include "base/mem.h"
 
-#include <stdbool.h>
 #include <string.h>
 
 enum { CHUNK_SIZE_MIN = 128 * 1024, SLOTS_MIN = 64, SLOTS_SHRUNK_FROM = 4096 };

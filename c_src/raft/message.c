@@ -74,7 +74,7 @@ static uint8_t *put_body(uint8_t *at, const struct message *message)
         at = put_u64(at, message->read_id);
         return put_u64(at, message->index);
     }
-    unreachable();
+    ensure_unreachable();
 }
 
 void message_put(struct buf *buf, const struct message *message)

@@ -12,7 +12,6 @@
 #include "raft/message.h"
 #include "raft/raft.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* The limit for bytes of entries in flight to one peer. One more message may

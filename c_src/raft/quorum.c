@@ -19,7 +19,7 @@ static uint64_t number_of(const struct raft *raft, const struct peer *peer,
                    ? peer->heard_ms
                    : raft->leader_since_ms;
     }
-    unreachable();
+    ensure_unreachable();
 }
 
 static bool is_counted(const struct peer *peer, uint32_t half)

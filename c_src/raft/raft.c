@@ -190,7 +190,7 @@ static int handle_message(struct raft *raft, const struct raft_event *event)
         replication_handle_reply(raft, raft_peer(raft, from), &message);
         return 0;
     }
-    unreachable();
+    ensure_unreachable();
 }
 
 static int handle_propose(struct raft *raft, struct bytes bytes,
@@ -274,7 +274,7 @@ static int handle(struct raft *raft, const struct raft_event *event,
         snapshot_lost(raft, event->from, event->snapshot_index);
         return 0;
     }
-    unreachable();
+    ensure_unreachable();
 }
 
 /* Sends the answers that waited for the write of the term and the vote. */

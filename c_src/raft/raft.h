@@ -24,7 +24,6 @@
 #include "base/bytes.h"
 #include "consensus/membership.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum {

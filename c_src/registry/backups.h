@@ -12,7 +12,6 @@
 
 #include "base/numbers.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum {

@@ -32,7 +32,7 @@ static bool is_affected(enum config_action action,
     case CONFIG_RESTORE:
         return true;
     }
-    unreachable();
+    ensure_unreachable();
 }
 
 static int check_size(const struct config_store *store, struct bytes patch)

@@ -12,8 +12,8 @@
 
 enum { KEY_PREFIX_SIZE = sizeof(KEY_PREFIX) - 1 };
 
-_Static_assert(KEY_PREFIX_SIZE + 8 == REGISTRY_COPY_KEY_SIZE,
-               "the prefix and a number");
+static_assert(KEY_PREFIX_SIZE + 8 == REGISTRY_COPY_KEY_SIZE,
+              "the prefix and a number");
 
 static struct copy *copy_at(struct list *link)
 {

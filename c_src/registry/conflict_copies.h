@@ -15,7 +15,6 @@
 #include "base/list.h"
 #include "registry/registry.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum {

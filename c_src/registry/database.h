@@ -7,7 +7,6 @@
 
 #include "base/numbers.h"
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -9,7 +9,7 @@
 #include "etf/reader.h"
 #include "registry/policy.h"
 
-_Static_assert(POLICY_NORMAL_SIZE_MAX <= UINT16_MAX, "a size fits");
+static_assert(POLICY_NORMAL_SIZE_MAX <= UINT16_MAX, "a size fits");
 
 void enforced_init(struct enforced *enforced)
 {

@@ -12,8 +12,6 @@
 #include "base/attr.h"
 #include "base/buf.h"
 
-#include <stdbool.h>
-
 enum {
     /* So that the table fits into one entry of the log. */
     ENFORCED_SIZE_MAX = 512 * 1024,

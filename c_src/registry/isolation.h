@@ -8,8 +8,6 @@
 
 #include "base/buf.h"
 
-#include <stdbool.h>
-
 enum { ISOLATION_WRAPPER_SIZE_MAX = 64 };
 
 /* The only key in the options of a change that isolates a sandbox, but must not

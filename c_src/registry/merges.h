@@ -19,7 +19,6 @@
 #include "registry/conflict_copies.h"
 #include "registry/registry.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum {

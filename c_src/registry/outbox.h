@@ -15,7 +15,6 @@
 #include "base/attr.h"
 #include "base/buf.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Cluster versions. */

@@ -10,8 +10,6 @@
 #include "base/attr.h"
 #include "base/buf.h"
 
-#include <stdbool.h>
-
 /* A normal policy can be longer than the given one. */
 enum { POLICY_NORMAL_SIZE_MAX = 32 * 1024 };
 

@@ -5,8 +5,6 @@
 
 #include "etf/build.h"
 
-#include <stdbool.h>
-
 enum policy_kind {
     POLICY_READ,
     POLICY_CODE,

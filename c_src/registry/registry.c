@@ -30,8 +30,8 @@ static void init_ownerless(struct registry *registry)
 
 static void init_trees(struct registry *registry)
 {
-    _Static_assert(offsetof(struct sandbox, id) == 0, "the key is first");
-    _Static_assert(offsetof(struct registered_name, name) == 0, "the same");
+    static_assert(offsetof(struct sandbox, id) == 0, "the key is first");
+    static_assert(offsetof(struct registered_name, name) == 0, "the same");
     tree_init(&registry->sandbox_ids, offsetof(struct sandbox, by_id));
     tree_init(&registry->lock_ids, offsetof(struct sandbox, by_id));
     tree_init(&registry->names_by_name,
@@ -159,7 +159,7 @@ bool registry_status_has_owner(enum sandbox_status status)
     case SANDBOX_LOCKED:
         return false;
     }
-    unreachable();
+    ensure_unreachable();
 }
 
 bool registry_status_is_idle(enum sandbox_status status)
@@ -189,7 +189,7 @@ const char *registry_serves_name(enum worker_serves serves)
     case SERVES_NONE:
         return "none";
     }
-    unreachable();
+    ensure_unreachable();
 }
 
 const char *registry_standing_name(enum worker_standing standing)
@@ -202,7 +202,7 @@ const char *registry_standing_name(enum worker_standing standing)
     case WORKER_DRAINING:
         return "draining";
     }
-    unreachable();
+    ensure_unreachable();
 }
 
 bool registry_replicas_are_valid(const uint64_t *replicas, size_t count)

@@ -20,7 +20,6 @@
 #include "base/tree.h"
 #include "registry/replica_sets.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum {

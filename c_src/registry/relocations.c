@@ -23,7 +23,7 @@ struct relocation *registry_relocation(const struct registry *registry,
             return relocation_at(link);
         }
     }
-    unreachable();
+    ensure_unreachable();
 }
 
 /* Gives the reserved room back. */

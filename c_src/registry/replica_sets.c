@@ -18,8 +18,8 @@ enum {
     NEW_SETS_MAX = 2, /* by one change */
 };
 
-_Static_assert((int)REPLICA_SET_SIZE_MAX == (int)REGISTRY_REPLICAS_MAX,
-               "a home is a set of replicas");
+static_assert((int)REPLICA_SET_SIZE_MAX == (int)REGISTRY_REPLICAS_MAX,
+              "a home is a set of replicas");
 
 /* --- Counts --------------------------------------------------------------- */
 

@@ -15,7 +15,6 @@
 #include "base/bytes.h"
 #include "base/list.h"
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -10,7 +10,6 @@
 
 #include "base/numbers.h"
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

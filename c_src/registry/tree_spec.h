@@ -11,8 +11,6 @@
 
 #include "base/buf.h"
 
-#include <stdbool.h>
-
 #define TREE_SPEC_MODULE "quorate_tree"
 
 /* Raw terms, borrowed. Empty: absent. */

@@ -6,8 +6,6 @@
 
 #include "base/bytes.h"
 
-#include <stdbool.h>
-
 /* Returns whether the pattern matches the whole name. Takes time proportional
  * to the product of both sizes at most. */
 bool pattern_matches(struct bytes pattern, struct bytes name);

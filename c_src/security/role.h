@@ -10,8 +10,6 @@
 #include "base/attr.h"
 #include "base/bytes.h"
 
-#include <stdbool.h>
-
 /* The roles, in ascending order: each has all rights of the lower ones. */
 enum security_role {
     ROLE_CLIENT, /* calls */

@@ -8,7 +8,6 @@
 #include "base/buf.h"
 #include "base/bytes.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Each is a word, or a duration in milliseconds. */

@@ -8,8 +8,6 @@
 #include "settings/text.h"
 #include "settings/value.h"
 
-#include <stdbool.h>
-
 /* Two bytes of UTF-16 take at most three in UTF-8. */
 enum { DECODED_SIZE_MAX = 2 * SETTINGS_FILE_SIZE_MAX };
 

@@ -144,13 +144,13 @@ static int add_entry(const struct list_of *list, const void *entry,
     return 0;
 }
 
-_Static_assert(offsetof(struct settings_member, name) == 0 &&
-                   offsetof(struct settings_peer_cookie, pattern) == 0 &&
-                   offsetof(struct settings_role_rule, pattern) == 0,
-               "add_entry() compares what comes first");
+static_assert(offsetof(struct settings_member, name) == 0 &&
+                  offsetof(struct settings_peer_cookie, pattern) == 0 &&
+                  offsetof(struct settings_role_rule, pattern) == 0,
+              "add_entry() compares what comes first");
 
-_Static_assert(sizeof(enum settings_log_level) == sizeof(uint32_t),
-               "set_scalar() writes the place of a word into an enum");
+static_assert(sizeof(enum settings_log_level) == sizeof(uint32_t),
+              "set_scalar() writes the place of a word into an enum");
 
 /* Adds to a list. Begins a new one if the current entries come from a weaker
  * origin. */
@@ -250,7 +250,7 @@ static int set_scalar(struct settings *target, const struct setting *setting,
     case SETTING_NODES:
         break;
     }
-    unreachable();
+    ensure_unreachable();
 }
 
 /* Sets one value, or one entry of a list. */

@@ -3,7 +3,6 @@
  * string alignment), with three rows of the table. */
 #include "settings/suggest.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum { ROW_SIZE = SUGGEST_WORD_SIZE_MAX + 1 };

@@ -9,7 +9,6 @@
 #include "base/buf.h"
 #include "base/bytes.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Returns the text without blanks, tabs and line ends on both sides. For

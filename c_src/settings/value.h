@@ -9,7 +9,6 @@
 #include "base/bytes.h"
 #include "settings/settings.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Appends a text in single quotes, as it may come from anywhere: at most about

@@ -17,7 +17,6 @@
 #include "base/bytes.h"
 #include "state/version.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum {

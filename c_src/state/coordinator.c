@@ -163,7 +163,7 @@ static int finish_phase(struct state_table *table, struct operation *operation,
     case STATE_MOVE:
         return finish_move_query(table, operation, now_ms);
     }
-    unreachable();
+    ensure_unreachable();
 }
 
 /* --- Answers -------------------------------------------------------------- */

@@ -44,7 +44,6 @@
 #include "state/replica.h"
 #include "state/version.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum {

@@ -31,11 +31,11 @@ struct layout {
     bool has_base;
 };
 
-_Static_assert((int)STATE_MESSAGE_SIZE_MAX - STATE_MESSAGE_HEAD_SIZE_MAX ==
-                   (int)STATE_SIZE_MAX,
-               "the greatest value fits the greatest message");
-_Static_assert(ID_SIZE_AT + 5 == STATE_MESSAGE_HEADER_SIZE,
-               "the size of the id is the last field but one");
+static_assert((int)STATE_MESSAGE_SIZE_MAX - STATE_MESSAGE_HEAD_SIZE_MAX ==
+                  (int)STATE_SIZE_MAX,
+              "the greatest value fits the greatest message");
+static_assert(ID_SIZE_AT + 5 == STATE_MESSAGE_HEADER_SIZE,
+              "the size of the id is the last field but one");
 
 static int encode(const struct state_message *message, struct bytes value,
                   struct buf *buf)

@@ -26,7 +26,6 @@
 #include "base/bytes.h"
 #include "state/version.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum state_kind {

@@ -4,8 +4,6 @@
 #ifndef QUORATE_STATE_MUTATION_H
 #define QUORATE_STATE_MUTATION_H
 
-#include <stdbool.h>
-
 /* The numbers continue those of enum command_mutation. */
 enum state_mutation {
     STATE_MUTATION_NONE,

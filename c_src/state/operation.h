@@ -17,7 +17,6 @@
 #include "state/coordinator.h"
 #include "state/message.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum operation_phase {

@@ -8,7 +8,6 @@
 
 #include "state/operation.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum { PROGRESS_REPLICAS_MAX = 16 }; /* further ones replace the quietest */

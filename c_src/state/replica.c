@@ -208,7 +208,7 @@ void state_replica_decide(const struct state_replica *replica,
     case STATE_KIND_WRITE_ACK:
     case STATE_KIND_PROMISE_ACK:
     case STATE_KIND_READ_ACK:
-        unreachable();
+        ensure_unreachable();
     }
     /* Answers to writes, and refusals, have no value. */
     ret_decision->shows_value = request->kind != STATE_KIND_WRITE &&

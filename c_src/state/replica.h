@@ -7,7 +7,6 @@
 #include "state/message.h"
 #include "state/version.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* The record of a replica for one id. All zero: none. */

@@ -3,8 +3,6 @@
 
 #include "base/numbers.h"
 
-#include <stdbool.h>
-
 enum {
     PERIOD_MS = 100,
     BYTES_MIN = 1024 * 1024,

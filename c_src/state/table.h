@@ -13,7 +13,6 @@
 #include "state/operation.h"
 #include "state/progress.h"
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

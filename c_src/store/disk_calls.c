@@ -18,8 +18,8 @@ static _Atomic uint64_t marks[DISK_CALLS_MAX];
 static _Atomic uint32_t call_count;
 static _Atomic uint32_t flushed_count;
 
-static _Thread_local uint32_t own_thread;
-static _Thread_local _Atomic uint64_t *own_mark;
+static thread_local uint32_t own_thread;
+static thread_local _Atomic uint64_t *own_mark;
 
 void disk_call_begin(void)
 {

@@ -6,7 +6,6 @@
 #include "base/attr.h"
 
 #include <pthread.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Starts a joinable thread with a small stack, which blocks all signals: they

@@ -13,8 +13,8 @@ enum { EXIT_IOERR = 74, LINE_SIZE = 4096 + 1024 };
 
 static _Atomic size_t page_size;
 static _Atomic uint64_t count;
-static _Thread_local volatile bool is_asked_for;
-static _Thread_local const char *volatile used_file;
+static thread_local volatile bool is_asked_for;
+static thread_local const char *volatile used_file;
 /* Set before the first thread has a file. */
 static struct sigaction former_segv;
 static struct sigaction former_fpe;

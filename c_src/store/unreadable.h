@@ -6,7 +6,6 @@
 #ifndef QUORATE_STORE_UNREADABLE_H
 #define QUORATE_STORE_UNREADABLE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Installs the signal handlers of the process, before the first file is

@@ -10,7 +10,6 @@
 #include "base/bytes.h"
 #include "trace/context.h"
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -11,7 +11,6 @@
 #include "base/attr.h"
 #include "base/bytes.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum { TRACEPARENT_SIZE = 55 };

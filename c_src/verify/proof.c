@@ -71,15 +71,15 @@ static void free_ring(struct list *ring)
     }
 }
 
-_Static_assert(offsetof(struct proof_span, link) == 0 &&
-                   offsetof(struct proof_tenure, link) == 0 &&
-                   offsetof(struct proof_gone, link) == 0 &&
-                   offsetof(struct proof_order, link) == 0 &&
-                   offsetof(struct proof_hearing, link) == 0 &&
-                   offsetof(struct proof_death, link) == 0 &&
-                   offsetof(struct proof_reach, link) == 0 &&
-                   offsetof(struct proof_note, link) == 0,
-               "free_ring() frees what the link is at the beginning of");
+static_assert(offsetof(struct proof_span, link) == 0 &&
+                  offsetof(struct proof_tenure, link) == 0 &&
+                  offsetof(struct proof_gone, link) == 0 &&
+                  offsetof(struct proof_order, link) == 0 &&
+                  offsetof(struct proof_hearing, link) == 0 &&
+                  offsetof(struct proof_death, link) == 0 &&
+                  offsetof(struct proof_reach, link) == 0 &&
+                  offsetof(struct proof_note, link) == 0,
+              "free_ring() frees what the link is at the beginning of");
 
 void proof_free(struct proof *proof)
 {

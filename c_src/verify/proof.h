@@ -15,7 +15,6 @@
 #include "base/bytes.h"
 #include "journal/record.h"
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -21,7 +21,7 @@ declare -A prints=(
 )
 
 # Rows that headers of c_src have need no more of the program than these.
-"${CC:-cc}" -std=c11 -D_GNU_SOURCE -Ic_src -o "$work/tables" test/check/tables.c
+"${CC:-cc}" -std=c23 -D_GNU_SOURCE -Ic_src -o "$work/tables" test/check/tables.c
 
 # The sources link to a page by its file name alone; the tables are in docs/reference.
 links=$(files_in md docs | sed -E 's,^docs/((.*/)?([^/]+))$,s|](\3|](../\1|g,')

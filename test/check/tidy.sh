@@ -25,7 +25,7 @@ export STATES_MAX=50000
 # What the results of all files depend on: the rules, this script, and the system's headers.
 COMMON_KEY=$({
     echo "$CHECKS"
-    cat .clang-tidy test/check/tidy.sh
+    cat .clang-tidy test/check/tidy.sh c_src/base/before_c23.h
     find c_src -name .clang-tidy -print -exec cat {} +
     clang-tidy --version
     system_headers_key
@@ -52,8 +52,8 @@ with_headers() {
 
 tidy_files() {
     local file key log changed=() marks=()
-    local flags=(-std=c11 -D_GNU_SOURCE -Ic_src -isystem "$ERL_INCLUDE"
-        -idirafter /usr/share/include/llhttp -DMEMBER_RESERVE_MIB=1)
+    local flags=(-std=c2x -include base/before_c23.h -D_GNU_SOURCE -Ic_src
+        -isystem "$ERL_INCLUDE" -idirafter /usr/share/include/llhttp -DMEMBER_RESERVE_MIB=1)
     local analyzer=(--extra-arg=-Xclang --extra-arg=-analyzer-config
         --extra-arg=-Xclang --extra-arg="max-nodes=$STATES_MAX")
 

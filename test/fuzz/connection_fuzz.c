@@ -191,7 +191,7 @@ static void cancel(struct member *member, const void *owner)
             return;
         }
     }
-    unreachable();
+    ensure_unreachable();
 }
 
 /* Our own monitors, links and calls at whoever sent something. */

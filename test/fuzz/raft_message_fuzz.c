@@ -11,7 +11,6 @@
 #include "raft/message.h"
 #include "raft/raft.h"
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <string.h>

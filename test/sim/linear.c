@@ -164,7 +164,7 @@ static bool can_happen(const struct linear_call *call, uint64_t value,
         *ret_value = call->value;
         return call->expected == value;
     }
-    unreachable();
+    ensure_unreachable();
 }
 
 /* Puts the call next into the order, unless that has been tried. */

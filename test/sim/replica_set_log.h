@@ -8,7 +8,6 @@
 #include "command/command.h"
 #include "registry/replica_sets.h"
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -4,7 +4,6 @@
 #ifndef QUORATE_TEST_SIM_REPLICA_SETS_H
 #define QUORATE_TEST_SIM_REPLICA_SETS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct replica_sets_seen {

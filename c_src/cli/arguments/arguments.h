@@ -8,8 +8,6 @@
 #include "cli/arguments/options.h"
 #include "cli/tables.h"
 
-#include <stdbool.h>
-
 /* The options that the arguments have set. The environment doesn't override
  * them. */
 struct arguments {

@@ -14,7 +14,6 @@
 #include "cli/option_table.h"
 #include "settings/settings.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Exit codes, mostly those of sysexits.h. */

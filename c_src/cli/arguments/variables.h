@@ -9,8 +9,6 @@
 #include "cli/arguments/options.h"
 #include "settings/settings.h"
 
-#include <stdbool.h>
-
 /* Returns the value of a variable, or NULL. An empty or blank value counts as
  * not set. */
 const char *variables_find(const char *const environment[], const char *name);

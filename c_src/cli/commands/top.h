@@ -8,7 +8,6 @@
 #include "base/bytes.h"
 #include "metrics/heaviest.h"
 
-#include <stdbool.h>
 #include <stddef.h>
 
 /* The calls for one page, in this order. */

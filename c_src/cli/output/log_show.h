@@ -8,7 +8,6 @@
 #include "cli/arguments/options.h"
 #include "store/wal/wal_walk.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* The current file. */

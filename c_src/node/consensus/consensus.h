@@ -22,7 +22,6 @@
 #include "command/command.h"
 #include "consensus/membership.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct node;

@@ -67,7 +67,7 @@ static const char *role_name(enum raft_role role)
     case RAFT_LEADER:
         return "leader";
     }
-    unreachable();
+    ensure_unreachable();
 }
 
 static void count_leader(struct consensus *consensus)

@@ -8,8 +8,8 @@
 #include "node/consensus/internal.h"
 #include "node/shared/parts.h"
 
-_Static_assert((int)MEMBERSHIP_SIZE_MAX <= (int)SNAPSHOT_CONFIGURATION_MAX,
-               "a membership fits into the header");
+static_assert((int)MEMBERSHIP_SIZE_MAX <= (int)SNAPSHOT_CONFIGURATION_MAX,
+              "a membership fits into the header");
 
 enum { REFUSED_RETRY_MS = 500, REMOVED_MIN = 50000 };
 

@@ -21,7 +21,6 @@
 #include "raft/raft.h"
 #include "store/snapshot/snapshots.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum {

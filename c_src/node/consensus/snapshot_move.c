@@ -227,7 +227,7 @@ void consensus_snapshot_moved(struct node *node,
     case SNAPSHOTS_TAKEN:
         break;
     }
-    unreachable();
+    ensure_unreachable();
 }
 
 void consensus_snapshot_move_tick(struct node *node)

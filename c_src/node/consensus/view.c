@@ -54,7 +54,7 @@ const char *consensus_role(const struct node *node)
     case RAFT_CANDIDATE:
         return "candidate";
     }
-    unreachable();
+    ensure_unreachable();
 }
 
 uint64_t consensus_applied_term(const struct node *node)

@@ -21,7 +21,7 @@ static enum security_role role_of_setting(enum settings_role role)
     case SETTINGS_ROLE_MEMBER:
         return ROLE_MEMBER;
     }
-    unreachable();
+    ensure_unreachable();
 }
 
 void access_set_role(const struct node *node, struct link *link)

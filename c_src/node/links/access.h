@@ -8,8 +8,6 @@
 #include "base/bytes.h"
 #include "security/role.h"
 
-#include <stdbool.h>
-
 struct node;
 struct link;
 

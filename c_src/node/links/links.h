@@ -22,7 +22,6 @@
 #include "node/shared/node.h"
 #include "security/role.h"
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

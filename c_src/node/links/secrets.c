@@ -14,10 +14,10 @@
 
 enum { COOKIE_LINE_MAX = 300 };
 
-_Static_assert((int)COOKIES_MAX == (int)SETTINGS_PEER_COOKIES_MAX,
-               "there is a row for each setting");
-_Static_assert((int)COOKIES_NAME_MAX == (int)SETTINGS_NAME_SIZE_MAX,
-               "a row has room for each pattern");
+static_assert((int)COOKIES_MAX == (int)SETTINGS_PEER_COOKIES_MAX,
+              "there is a row for each setting");
+static_assert((int)COOKIES_NAME_MAX == (int)SETTINGS_NAME_SIZE_MAX,
+              "a row has room for each pattern");
 
 /* Reads the first line of a supervised member's standard input: cookie VALUE.
  * It reads byte by byte, to leave the rest of the input alone. */

@@ -7,7 +7,6 @@
 
 #include "cluster/health_message.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Marks in a data directory, which are set aside with its other files. */

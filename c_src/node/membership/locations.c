@@ -8,7 +8,6 @@
 #include "registry/custom.h"
 #include "settings/text.h"
 
-#include <assert.h>
 #include <string.h>
 
 static_assert((int)SETTINGS_LOCATION_SIZE_MAX == (int)LOCATION_NAME_SIZE_MAX,

@@ -210,7 +210,7 @@ static void changed(struct node *node)
             fail_with_code(node, ERR_TIMEOUT);
             return;
         }
-        unreachable();
+        ensure_unreachable();
     }
 }
 

@@ -30,7 +30,6 @@
 #include "base/buf.h"
 #include "cluster/members.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct consensus_config;

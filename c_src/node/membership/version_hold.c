@@ -29,8 +29,8 @@ enum {
     COMMIT_MS = 4000, /* less than the timeout of a call */
 };
 
-_Static_assert(MEMBERSHIP_VOTERS_MAX + MEMBERSHIP_LEARNERS_MAX < SESSIONS_MAX,
-               "the sessions of members must not displace the hold");
+static_assert(MEMBERSHIP_VOTERS_MAX + MEMBERSHIP_LEARNERS_MAX < SESSIONS_MAX,
+              "the sessions of members must not displace the hold");
 
 static struct version_hold *hold_of(const struct node *node)
 {

@@ -19,7 +19,6 @@
 #include "base/bytes.h"
 #include "base/list.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct node;

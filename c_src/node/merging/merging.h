@@ -13,7 +13,6 @@
 #ifndef QUORATE_NODE_MERGING_MERGING_H
 #define QUORATE_NODE_MERGING_MERGING_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct node;

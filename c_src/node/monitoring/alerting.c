@@ -11,8 +11,6 @@
 #include "settings/text.h"
 #include "settings/value.h"
 
-#include <assert.h>
-
 static_assert((int)RECEIVERS_MAX <= (int)ALERT_RECEIVERS_MAX, "one bit each");
 
 enum {

@@ -9,8 +9,6 @@
 #include "node/states/states.h"
 #include "registry/records.h"
 
-#include <assert.h>
-
 static_assert((int)CAPACITY_CPU == (int)HEALTH_FORECASTS,
               "members exchange the forecasts of their storage");
 

@@ -27,7 +27,6 @@
 #include "node/sandboxes/sandboxes.h"
 #include "node/shared/parts.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum {

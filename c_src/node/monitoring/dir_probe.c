@@ -22,8 +22,8 @@ enum { ROUNDS_MIN = 3 }; /* in a row, before a problem is reported */
 
 enum { DIRECTORY, STATES, JOURNAL, ENTRIES, IDENTITY, MARK, SEGMENT, WATCHED };
 
-_Static_assert((int)WAL_SEGMENT_NAME_SIZE <= (int)DIR_PROBE_NAME_SIZE,
-               "a segment's name fits");
+static_assert((int)WAL_SEGMENT_NAME_SIZE <= (int)DIR_PROBE_NAME_SIZE,
+              "a segment's name fits");
 
 /* The descriptor keeps the inode's number from being reused. */
 struct watched {

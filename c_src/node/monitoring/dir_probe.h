@@ -7,7 +7,6 @@
 
 #include "base/attr.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum { DIR_PROBE_NAME_SIZE = 32 };

@@ -34,7 +34,7 @@ static void put_figure(struct buf *result, const struct history_column *column,
         etf_put_double(result, (double)figure / 1e6);
         return;
     }
-    unreachable();
+    ensure_unreachable();
 }
 
 static void put_names(struct buf *result, const struct history *history)

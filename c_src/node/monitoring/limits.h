@@ -5,7 +5,6 @@
 #ifndef QUORATE_NODE_MONITORING_LIMITS_H
 #define QUORATE_NODE_MONITORING_LIMITS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

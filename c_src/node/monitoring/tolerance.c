@@ -171,7 +171,7 @@ static const char *member_in(const struct node *node,
             return (const char *)member->name.data;
         }
     }
-    unreachable();
+    ensure_unreachable();
 }
 
 static void add_finding(const struct node *node, struct findings *findings,

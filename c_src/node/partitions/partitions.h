@@ -11,7 +11,6 @@
 #include "api/request.h"
 #include "cluster/members.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct node;

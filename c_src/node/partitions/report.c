@@ -14,8 +14,8 @@
 #include "node/membership/membership.h"
 #include "node/partitions/internal.h"
 
-_Static_assert((int)SETTINGS_NODES_MAX <= (int)API_NODES_MAX,
-               "find_names() has room for either list");
+static_assert((int)SETTINGS_NODES_MAX <= (int)API_NODES_MAX,
+              "find_names() has room for either list");
 
 /* --- Workers -------------------------------------------------------------- */
 

@@ -6,8 +6,6 @@
 #ifndef QUORATE_NODE_POSTGRES_FAILOVER_H
 #define QUORATE_NODE_POSTGRES_FAILOVER_H
 
-#include <stdbool.h>
-
 enum failover_state {
     FAILOVER_STARTING,  /* has not read the database yet */
     FAILOVER_WATCHING,  /* the heartbeat of its cluster, or of a predecessor */

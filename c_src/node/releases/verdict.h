@@ -3,7 +3,6 @@
 #ifndef QUORATE_NODE_RELEASES_VERDICT_H
 #define QUORATE_NODE_RELEASES_VERDICT_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Those of a group that have failed, and the size of that group. */

@@ -16,7 +16,6 @@
 #include "node/states/states.h"
 #include "registry/registry.h"
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -15,8 +15,8 @@
 /* For each preferred label that a worker has. It outweighs half of the load. */
 enum { PREFERRED_POINTS = 50 * PLACEMENT_POINT };
 
-_Static_assert(SELECTION_SETS + DEMANDS_LABELS_MAX <= PLACEMENT_RULES_MAX,
-               "each set and each label is a rule");
+static_assert(SELECTION_SETS + DEMANDS_LABELS_MAX <= PLACEMENT_RULES_MAX,
+              "each set and each label is a rule");
 
 static int make_room(struct selection *selection,
                      const struct worker_table *table)

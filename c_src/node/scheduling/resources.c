@@ -8,8 +8,6 @@
 #include "node/scheduling/internal.h"
 #include "registry/groups.h"
 
-#include <assert.h>
-
 /* Each changed worker is searched among all users of a resource. With more
  * changed workers, a single pass over the users is faster. */
 enum { CHANGES_MAX = 32 };

@@ -124,7 +124,7 @@ static enum placement_condition condition_of(const struct worker *worker)
     case WORKER_DRAINING:
         return PLACEMENT_IS_DRAINING;
     }
-    unreachable();
+    ensure_unreachable();
 }
 
 /* The readings of an earlier lease are of sandboxes that have ended, and those

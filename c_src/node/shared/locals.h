@@ -14,7 +14,6 @@
 #include "placement/reachability.h"
 #include "registry/registry.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct node;

@@ -21,7 +21,6 @@
 #include "settings/settings.h"
 #include "takeover/lease_limit.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct link;

@@ -16,7 +16,6 @@
 #include "dist/inbox.h"
 #include "metrics/metrics.h"
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -98,7 +98,7 @@ static struct violation_row *own_victim(const struct violation_table *table,
             return row_at(item);
         }
     }
-    unreachable();
+    ensure_unreachable();
 }
 
 static struct violator *need_violator(struct violation_table *table,

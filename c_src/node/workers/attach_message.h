@@ -8,7 +8,6 @@
 #include "cluster/worker_process.h"
 #include "registry/registry.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* All fields of bytes are borrowed from the message. */

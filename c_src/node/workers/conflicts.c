@@ -265,7 +265,7 @@ static const struct copy *oldest_duplicate(const struct registry *registry)
             return copy;
         }
     }
-    unreachable();
+    ensure_unreachable();
 }
 
 void conflicts_tick(struct node *node)

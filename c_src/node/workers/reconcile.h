@@ -8,7 +8,6 @@
 #include "base/list.h"
 #include "etf/term.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct node;

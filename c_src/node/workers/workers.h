@@ -32,7 +32,6 @@
 
 #include "registry/registry.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct node;

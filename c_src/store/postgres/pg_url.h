@@ -8,8 +8,6 @@
 #include "base/attr.h"
 #include "base/buf.h"
 
-#include <stdbool.h>
-
 #define PG_URL_VARIABLE "QUORATE_POSTGRES_URL"
 
 /* `file` is empty if the setting is not given. */

@@ -29,7 +29,7 @@ static const char *suffix_of(enum snapshot_kind kind)
     case SNAPSHOT_RECEIVED:
         return ".snap.part";
     }
-    unreachable();
+    ensure_unreachable();
 }
 
 void snapshot_name(uint64_t index, enum snapshot_kind kind,

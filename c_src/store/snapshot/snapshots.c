@@ -215,7 +215,7 @@ static void carry_out(struct snapshots *snapshots, const struct job *job)
         result->status = read_piece(snapshots, job, result);
         return;
     }
-    unreachable();
+    ensure_unreachable();
 }
 
 /* --- The thread ----------------------------------------------------------- */

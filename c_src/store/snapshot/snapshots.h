@@ -20,7 +20,6 @@
 #include "base/bytes.h"
 #include "store/snapshot/snapshot_file.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum {

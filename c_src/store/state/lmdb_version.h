@@ -6,8 +6,6 @@
 
 #include "base/buf.h"
 
-#include <stdbool.h>
-
 enum { LMDB_VERSION_SIZE_MAX = 16 };
 
 /* Returns the version in the form of MDB_VERINT(). */

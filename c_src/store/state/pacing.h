@@ -20,7 +20,6 @@
 #include "base/attr.h"
 
 #include <lmdb.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

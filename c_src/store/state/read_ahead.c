@@ -271,7 +271,7 @@ static void advise_overflow(struct read_ahead *ahead, struct bytes key)
  * faults, but count as blocks of 512 bytes. */
 static bool is_cold(void)
 {
-    static _Thread_local struct {
+    static thread_local struct {
         uint64_t reads;
         uint64_t time_ms;
         unsigned batches_left;

@@ -11,7 +11,6 @@
 #include "base/bytes.h"
 #include "metrics/histogram.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct state_db;

@@ -24,7 +24,6 @@
 
 #include <lmdb.h>
 #include <pthread.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -12,7 +12,6 @@
 #include "store/state/state_db.h"
 #include "store/state/state_db_record.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct state_item {

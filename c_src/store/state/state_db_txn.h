@@ -14,7 +14,6 @@
 #include "store/state/state_db_record.h"
 
 #include <lmdb.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 struct state_txn {

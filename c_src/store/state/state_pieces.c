@@ -9,8 +9,8 @@
 
 enum { KEY_PIECE = 2, KEY_SIZE_MAX = STATE_ID_SIZE_MAX + 4 + 1 };
 
-_Static_assert((int)KEY_SIZE_MAX <= (int)STATE_SIZES_KEY_MAX,
-               "a walk through the table can pause at any key");
+static_assert((int)KEY_SIZE_MAX <= (int)STATE_SIZES_KEY_MAX,
+              "a walk through the table can pause at any key");
 
 static MDB_val make_key(uint8_t key[KEY_SIZE_MAX], struct bytes id,
                         uint32_t number)

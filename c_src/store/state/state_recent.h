@@ -16,8 +16,6 @@
 #include "state/message.h"
 #include "store/state/state_db_item.h"
 
-#include <stdbool.h>
-
 struct state_recent_slot;
 
 struct state_recent {

@@ -20,7 +20,6 @@
 #include "base/bytes.h"
 #include "store/state/state_space.h"
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

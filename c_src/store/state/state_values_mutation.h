@@ -4,8 +4,6 @@
 #ifndef QUORATE_STORE_STATE_STATE_VALUES_MUTATION_H
 #define QUORATE_STORE_STATE_STATE_VALUES_MUTATION_H
 
-#include <stdbool.h>
-
 enum state_values_mutation {
     STATE_VALUES_MUTATION_NONE,
     STATE_VALUES_MUTATION_REUSED_EARLY, /* before a commit without the place */

@@ -22,7 +22,6 @@
 #include "base/buf.h"
 #include "base/bytes.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* The size is a part of the file's format. Only the simulator changes it. */

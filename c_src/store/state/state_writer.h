@@ -37,7 +37,6 @@
 #include "store/state/state_values.h"
 #include "store/state/state_wal.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Reports that the items [begin, end) of the batch have their answers. */

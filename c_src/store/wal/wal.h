@@ -17,7 +17,6 @@
 #include "raft/raft.h"
 #include "store/wal/wal_record.h"
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -22,7 +22,6 @@
 #include "base/bytes.h"
 #include "store/wal/wal_segment.h"
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -4,8 +4,6 @@
 #ifndef QUORATE_STORE_WAL_WAL_MUTATION_H
 #define QUORATE_STORE_WAL_WAL_MUTATION_H
 
-#include <stdbool.h>
-
 enum wal_mutation {
     WAL_MUTATION_NONE,
     WAL_MUTATION_TORN_TAIL,       /* damage counts as the end of the log */

@@ -26,7 +26,6 @@
 #include "base/bytes.h"
 #include "raft/raft.h"
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -15,7 +15,6 @@
 #include "store/wal/wal_segment.h"
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Waits a short time. False: the log is being closed. */

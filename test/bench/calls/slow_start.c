@@ -52,7 +52,7 @@ int sync_file_range(int fd, off64_t offset, off64_t size, unsigned flags)
 
 int statfs(const char *path, struct statfs *ret_system)
 {
-    __typeof__(statfs) *next;
+    typeof(statfs) *next;
     int result;
 
     *(void **)&next = dlsym(RTLD_NEXT, "statfs");

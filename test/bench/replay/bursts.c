@@ -37,7 +37,7 @@ static uint16_t reading_of(struct bursts *world, size_t worker)
     case BURST_READINGS:
         break;
     }
-    unreachable();
+    ensure_unreachable();
 }
 
 static void measure(struct bursts *world)

@@ -4,7 +4,6 @@
 #ifndef QUORATE_TEST_REPLAY_BURSTS_H
 #define QUORATE_TEST_REPLAY_BURSTS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum burst_readings {

@@ -3,7 +3,6 @@
 #ifndef QUORATE_TEST_REPLAY_EVENTS_H
 #define QUORATE_TEST_REPLAY_EVENTS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

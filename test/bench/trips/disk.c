@@ -12,7 +12,6 @@
 #include <errno.h>
 #include <linux/magic.h>
 #include <pthread.h>
-#include <stdbool.h>
 #include <sys/stat.h>
 #include <sys/statfs.h>
 #include <sys/uio.h>
@@ -137,7 +136,7 @@ static void written(int fd, off_t at, ssize_t size)
 /* The files are on a tmpfs, where a member wouldn't pace its commits. */
 int statfs(const char *path, struct statfs *ret_system)
 {
-    __typeof__(statfs) *next;
+    typeof(statfs) *next;
     int result;
 
     *(void **)&next = dlsym(RTLD_NEXT, "statfs");
@@ -151,7 +150,7 @@ int statfs(const char *path, struct statfs *ret_system)
 #define AFTER(type, name, parameters, arguments, step) \
     type name parameters                               \
     {                                                  \
-        static __typeof__(name) *next;                 \
+        static typeof(name) *next;                     \
         type result;                                   \
                                                        \
         if (next == NULL) {                            \

@@ -365,7 +365,7 @@ static bool is_moment(enum moment moment)
     case MOMENTS:
         break;
     }
-    unreachable();
+    ensure_unreachable();
 }
 
 static struct host *find_target(enum target target)
@@ -386,7 +386,7 @@ static struct host *find_target(enum target target)
     case TARGETS:
         break;
     }
-    unreachable();
+    ensure_unreachable();
 }
 
 static void count_moments(void)

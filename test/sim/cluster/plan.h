@@ -12,7 +12,6 @@
 #ifndef QUORATE_TEST_SIM_CLUSTER_PLAN_H
 #define QUORATE_TEST_SIM_CLUSTER_PLAN_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdio.h>

@@ -105,6 +105,21 @@ static void allocations_fail_when_told(void **state)
     mem_free(bigger);
 }
 
+/* C23 doesn't promise this, so it depends on a flag in the Makefile. */
+static void an_initializer_clears_a_whole_union(void **state)
+{
+    union small_or_large {
+        char small;
+        char large[64];
+    } value;
+    static const char zeros[sizeof(value)];
+
+    (void)state;
+    memset(&value, 0xff, sizeof(value));
+    value = (union small_or_large){.small = 0};
+    assert_memory_equal(&value, zeros, sizeof(value));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -113,6 +128,7 @@ int main(void)
         cmocka_unit_test(product_that_overflows_is_refused),
         cmocka_unit_test(realloc_keeps_the_old_bytes),
         cmocka_unit_test_teardown(allocations_fail_when_told, restore),
+        cmocka_unit_test(an_initializer_clears_a_whole_union),
     };
 
     return cmocka_run_group_tests_name("base_mem", tests, NULL, NULL);

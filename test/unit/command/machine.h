@@ -13,7 +13,6 @@
 #include "lib/test.h"
 #include "registry/conflict_copies.h"
 
-#include <stdbool.h>
 #include <stdlib.h>
 
 enum { TRACE_SIZE_MAX = 1 << 16 };

@@ -9,8 +9,6 @@
 #include "lib/test.h"
 #include "random.h"
 
-#include <stdbool.h>
-
 #define MODEL_HALT "h\2w\14quorate_haltw\1x"
 
 struct model_worker {

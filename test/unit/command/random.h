@@ -7,8 +7,6 @@
 #include "base/rng.h"
 #include "command/command.h"
 
-#include <stdbool.h>
-
 enum { RANDOM_WORKERS = 5, RANDOM_IDS = 12, RANDOM_NAMES = 6 };
 
 static const char *const random_workers[RANDOM_WORKERS] = {"a", "b", "c", "d",

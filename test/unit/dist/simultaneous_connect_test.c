@@ -212,7 +212,7 @@ static void move_wire(struct world *world, int side, int wire, enum step step)
     }
 }
 
-_Static_assert(sizeof(struct world) % sizeof(uint64_t) == 0, "whole words");
+static_assert(sizeof(struct world) % sizeof(uint64_t) == 0, "whole words");
 
 /* --- All orders
  * --------------------------------------------------------------- */

@@ -4,7 +4,6 @@
 #include "placement/placement.h"
 #include "placement/replica_set.h"
 
-#include <stdbool.h>
 #include <stdio.h>
 
 static bool has(const uint64_t *members, size_t count, uint64_t member)

@@ -82,7 +82,7 @@ static void ensure_evidence(const struct node *node, struct bytes key,
         ensure(!is_loaded && is_sound(node, key));
         break;
     case DELETION_REASONS:
-        unreachable();
+        ensure_unreachable();
     }
 }
 

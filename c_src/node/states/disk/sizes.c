@@ -23,8 +23,8 @@ enum {
     RESCRUB_REST = 10,  /* ... plus this many times its duration */
 };
 
-_Static_assert((int)STATE_SIZES_FAULTS <= (int)DAMAGED_MAX,
-               "all that a step finds is repaired");
+static_assert((int)STATE_SIZES_FAULTS <= (int)DAMAGED_MAX,
+              "all that a step finds is repaired");
 
 struct walk {
     struct state_sizes position;

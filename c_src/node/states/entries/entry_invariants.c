@@ -53,7 +53,7 @@ static void check_step(const struct entry_round *round)
         ensure(pull->pulled <= round->holders.count);
         break;
     case ROUND_STEPS:
-        unreachable();
+        ensure_unreachable();
     }
 }
 

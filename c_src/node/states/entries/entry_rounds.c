@@ -201,7 +201,7 @@ static bool take_step(struct node *node, struct entry_round *round)
     case ROUND_STEPS:
         break;
     }
-    unreachable();
+    ensure_unreachable();
 }
 
 uint64_t entry_rounds_deadline_ms(const struct node *node)

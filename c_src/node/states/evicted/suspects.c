@@ -29,9 +29,9 @@ enum {
     FAILED_MS = 2000,
 };
 
-_Static_assert(RANGE_MAX *(4 + REGISTRY_ID_SIZE_MAX + 2 * 8) <=
-                   COMMAND_ITEMS_SIZE_MAX,
-               "a report fits into one command");
+static_assert(RANGE_MAX * (4 + REGISTRY_ID_SIZE_MAX + 2 * 8) <=
+                  COMMAND_ITEMS_SIZE_MAX,
+              "a report fits into one command");
 
 struct suspect {
     uint64_t set;    /* of its entry on the members; 0: there is none */

@@ -8,9 +8,9 @@
 #include <postgresql/libpq-fe.h>
 #include <stdlib.h>
 
-#define ASSERT_TYPE(ours, theirs)                                    \
-    assert_true(__builtin_types_compatible_p(__typeof__(libpq.ours), \
-                                             __typeof__(&(theirs))))
+#define ASSERT_TYPE(ours, theirs) \
+    assert_true(                  \
+        __builtin_types_compatible_p(typeof(libpq.ours), typeof(&(theirs))))
 
 static void declarations_match_the_header(void **state)
 {

@@ -20,7 +20,7 @@ enum {
 static atomic_ullong bytes_written;
 static pthread_mutex_t reading = PTHREAD_MUTEX_INITIALIZER;
 static atomic_bool has_begun; /* to read */
-static _Thread_local bool is_held_back;
+static thread_local bool is_held_back;
 
 /* These take the place of the C library's, for LMDB too. */
 ssize_t pwrite(int fd, const void *data, size_t size, off_t offset)
