@@ -167,8 +167,10 @@ try leaver_ignores_a_crashed_node 'leaver takes a state along' node/shutdown.c \
     '!member_stays(member) &&' '!member->is_up && (member->flags & MEMBER_STOPPING) == 0 &&'
 pins='workers=4'
 unserved="$unhealed|unsettled|lease"
+# A worker that is told of the move attaches again, which would hide this bug.
 try later_attach_is_lost "$unserved" node/workers/agents.c \
-    'agent->attach_clock <= worker->renewed_clock' true
+    'agent->attach_clock <= worker->renewed_clock' true \
+    node/workers/agents.c 'send_moved(node, agent, worker->renewed_clock);' ''
 pins='workers=4 members=1 holders=1 clog_workers=900 break_link=600'
 try keepalive_cancels_an_attach "$unserved" node/workers/agent_input.c \
     'agent->clock = clock;' 'agent->clock = agent->attach_clock = clock;'
