@@ -18,7 +18,7 @@ copy=$(mktemp -d)
 trap 'rm -rf "$copy"' EXIT
 failed=0
 
-# file, text, its replacement; and so on. Fails if a text is missing.
+# file, text, its replacement; and so on. Fails unless each text occurs exactly once.
 mutate() {
     local mutant source
 
@@ -27,7 +27,7 @@ mutate() {
         mutant=$copy/${1//\//_}
         [ -e "$mutant" ] || cp "c_src/$1" "$mutant"
         source=$(<"$mutant")
-        [[ $source == *"$2"* ]] || return 1
+        [[ $source == *"$2"* && ${source#*"$2"} != *"$2"* ]] || return 1
         printf '%s\n' "${source/"$2"/"$3"}" >"$mutant"
         shift 3
     done
@@ -59,7 +59,7 @@ try() {
     is_chosen "$1" "c_src/$3" 'test/sim/cluster/.*\.[ch]$' || return 0
     # shellcheck disable=SC2086
     if ! mutate "${@:3}"; then
-        verdict="FAILED: it changes nothing"
+        verdict="FAILED: its text is missing or ambiguous"
     elif [ "${DRY:-}" = 1 ]; then
         verdict="ok, it applies"
     elif ! $compiler -w -o "$copy/sim" "$copy"/*.c $objects $libraries; then
@@ -120,7 +120,7 @@ try adopting_unlocked "$overlap" command/command_backups.c \
     'return apply_lock_for_nobody(apply, sandbox);' \
     'registry_sleep_imported(registry, sandbox); return 0;'
 try granting_during_a_restore "$overlap|$wrong_state|restore" \
-    command/command_backups.c 'type != COMMAND_LOCK' true \
+    command/command_backups.c 'type != COMMAND_LOCK &&' 'true &&' \
     node/locks/taking.c '!sandboxes_refuse_creation(node, request)' true
 try standby_ignores_its_lag 'early await_unlock' node/locks/waiting.c \
     'consensus_applied_epoch(node) < api->epoch' false
@@ -186,7 +186,7 @@ try entries_keep_failing health store/state/entry_db.c \
     'clock_now_ms() - db->trouble_ms >= TROUBLE_MS' false
 pins='old_files=10 is_automatic=1 replace_after_ms=2000'
 try outdated_member_is_left_out 'stuck operator' node/membership/dropped.c \
-    'node->membership->is_outdated &&' 'false &&'
+    'if ((node->membership->is_outdated ||' 'if (false && ('
 pins='rf=1 is_automatic=1 on_stop=0 members=5 workers=0 remove_member=30 stop=30'
 try removal_misses_a_move "$unhealed|$lost" node/membership/replicas.c \
     ' + count_coming(node, id)' ''
