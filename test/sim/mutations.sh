@@ -57,9 +57,12 @@ build=${1:-$(mktemp -d)}
 mkdir -p "$build"
 program=$build/raft_mutations
 
+# The sources expect an initializer to clear all of a union, which takes the second flag.
+flags=(-std=c23 -fzero-init-padding-bits=all -D_GNU_SOURCE -DRAFT_MUTATIONS -g -O2 -Ic_src -Itest)
+
 # CC may be two words, for a compiler cache.
 # shellcheck disable=SC2086
-${CC:-gcc} -std=c23 -D_GNU_SOURCE -DRAFT_MUTATIONS -g -O2 -Ic_src -Itest \
+${CC:-gcc} "${flags[@]}" \
     c_src/{base,consensus,raft,registry,cluster,state,command,etf,security,dist,takeover}/*.c \
     c_src/store/{disk_calls,file,wal/wal_*}.c test/sim/*.c test/sim/{program,system}/*.c \
     -o "$program" -lei
@@ -93,7 +96,7 @@ done
 # again.
 program=$build/state_mutations
 # shellcheck disable=SC2086
-${CC:-gcc} -std=c23 -D_GNU_SOURCE -DRAFT_MUTATIONS -g -O2 -Ic_src -Itest \
+${CC:-gcc} "${flags[@]}" \
     c_src/{base,state}/*.c c_src/store/{state/*,disk_calls,file,thread,unreadable}.c \
     c_src/command/entry_message.c -ffunction-sections -Wl,--gc-sections \
     test/unit/store/state/state_power_test.c -o "$program" -llmdb -lcmocka -lpthread
