@@ -15,6 +15,8 @@
 %% With its default priority, an isolated tree would starve on a busy machine.
 -define(ISOLATED, #{isolation => #{priority => normal}}).
 -define(HOUR, 3600000).
+%% As in quorate_tree_sleep.
+-define(WAKES_AHEAD_MS, 2000).
 
 suite() -> [{timetrap, {seconds, 120}}].
 
@@ -27,7 +29,7 @@ init_per_testcase(_, Given) ->
     Config = [{members, ct_crowd:members(["q1"], ["--sleeping-max", "0"], Started)} | Started],
     First = worker("w1", Config),
     Ids = on(First, fun() ->
-        [ct_poller:create(of_init, root, ?DURABLE, Options) || Options <- [#{}, ?ISOLATED]]
+        [ct_poller:create(of_init, root, ?DURABLE, Options) || Options <- [?ISOLATED, #{}]]
     end),
     [{first, First}, {second, worker("w2", Config)}, {ids, Ids} | Config].
 
@@ -42,8 +44,13 @@ a_pause_outlasts_moves_and_eviction(Config) -> on(?config(second, Config), fun()
          [#{at := At}] = info(Id, timers),
          ?assert(At > Deadline - 50)
      end || {Id, Deadline} <- lists:zip(Ids, Deadlines)],
-    [true = ct_releases:sleep(Id) || Id <- Ids],
-    [ct_releases:await_status(Id, running) || Id <- Ids],
+    %% A tree whose timer is due wakes at once, so only its next epoch shows that it has slept.
+    Epochs = [epoch(Id) || Id <- Ids],
+    [ok = quorate:sleep(Id) || Id <- Ids],
+    [begin
+         await_later_epoch(Id, Epoch),
+         ?assert(os:system_time(millisecond) > Deadline - ?WAKES_AHEAD_MS - 50)
+     end || {Id, Epoch, Deadline} <- lists:zip3(Ids, Epochs, Deadlines)],
     assert_recovery(Ids)
 end).
 
@@ -98,15 +105,26 @@ worker(Name, Config) ->
     Worker.
 
 %% Returns the deadlines of the postponed timers. The outage is over when they come.
+%% The isolated tree goes first, because its three restarts can outlast the other tree's pause.
 begin_outage(Ids) ->
-    [ok = call(Id, {outage, true}) || Id <- Ids],
     [begin
+         ok = call(Id, {outage, true}),
          Deadline = ct_poller:await_pause(Id),
          ?awaitMatch([_], [Text || Text <- ct_poller:findings(),
                                    string:find(Text, Id) =/= nomatch]),
          ok = call(Id, {outage, false}),
          Deadline
      end || Id <- Ids].
+
+epoch(Id) ->
+    {ok, #{status := running, epoch := Epoch}} = quorate:sandbox(Id),
+    Epoch.
+
+await_later_epoch(Id, Epoch) ->
+    quorate_ct:await({later_epoch, Id}, fun() ->
+        {ok, #{status := Status, epoch := Now}} = quorate:sandbox(Id),
+        Status =:= running andalso Now > Epoch
+    end).
 
 assert_recovery(Ids) ->
     [begin
