@@ -28,6 +28,8 @@ try() {
     # shellcheck disable=SC2086
     if [[ $source != *"$3"* ]]; then
         verdict="FAILED: it changes nothing"
+    elif [[ ${source#*"$3"} == *"$3"* ]]; then
+        verdict="FAILED: its text occurs more than once"
     elif [ "${DRY:-}" = 1 ]; then
         verdict="ok, it applies"
     elif ! $compiler -w -o "$copy/sim" "$copy/mutant.c" $libraries; then
