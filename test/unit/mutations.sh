@@ -42,7 +42,7 @@ try waiting_writes_unseen c_src/store/state/state_recent.c \
     's/message.stamp.version.seq = slot->expected.seq;//' \
     store/state/state_recent_test it_does_not_wait_for_the_disk
 try memory_of_another_id c_src/store/state/state_recent.c \
-    's/!is_of(slot, question->id) || //' \
+    's/!is_of(slot, question->id)/slot->id_size == 0/' \
     store/state/state_recent_test many_ids_are_told_apart
 try reused_during_a_read c_src/store/state/state_settle.c \
     's/ && state_env_is_quiet(&writer->env)//' \

@@ -464,8 +464,9 @@ static void a_member_catches_up_when_its_directory_returns(void **state)
     const struct catch_up *catch_up = &stale->states->catch_up;
 
     set_missing(f, stale, true);
+    /* The second pass, for writes that were under way, would repair it too. */
     await(f, catch_up->had_failed_disk && !catch_up->is_due &&
-                 !catch_up->is_passing);
+                 !catch_up->is_passing && catch_up->settled_ms == 0);
     write_without_the_last(f, epoch);
     assert_false(record_at(f, stale).has_version);
     set_missing(f, stale, false);
