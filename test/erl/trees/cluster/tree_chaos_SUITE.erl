@@ -316,6 +316,9 @@ fault(cut, Config) ->
     bring_diary(Worker),
     Cuts = [Cut || Other <- ?HOSTS -- [Host], Cut <- [{Host, Other}, {Other, Host}]],
     ok = test_net:rules(?config(net, Config), test_net:drop_all(Cuts)),
+    %% The owner still has its lease, but can no longer save.
+    Work = {ct_bank, transfer, [Bank, {cut, erlang:unique_integer()}, a, b]},
+    ?assertMatch({error, _}, at(Host, fun() -> transfer(0, Bank, Work) end)),
     await(failover, fun() -> element(1, owner(Bank)) =/= Host end),
     ok = test_net:rules(?config(net, Config), []).
 
