@@ -5,10 +5,11 @@
 %% when its module is replaced or a setting accepts it. The worker doesn't have the code of an
 %% isolated tree, so that hint ends with its virtual machine.
 %%
-%% Further rows, whose source is `cleared', remember what has been logged or cured.
+%% Further rows, whose source is `cleared', remember what has been logged or cured, and which
+%% process is wording a hint.
 -module(quorate_tree_hint_table).
 
--export([new/0, add/3, clear/2, note_cure/1, log/1]).
+-export([new/0, once/3, add/3, clear/2, note_cure/1, log/1]).
 -export([covers/2, has_cure/1, is_cleared/1, is_advice/1, of_modules/1, info/1, summary/0, code/1]).
 
 -export_type([hint/0, source/0]).
@@ -29,6 +30,17 @@
 new() ->
     ?MODULE = ets:new(?MODULE, [named_table, public, ordered_set]),
     ok.
+
+%% @doc Runs the function that words and adds a hint, unless the hint is open, or another process
+%% is doing that. Wording reads files, and a wrapper can't save meanwhile. Thousands of trees may
+%% show the same hint at once, and all would queue at the code server and the file server.
+-spec once(key(), IsNew :: boolean(), fun(() -> ok)) -> ok.
+once(Key, IsNew, Add) ->
+    Claim = note({wording, IsNew}, Key),
+    case not covers(Key, IsNew) andalso claim(Claim) of
+        true -> try Add() after ets:delete(?MODULE, Claim) end;
+        false -> ok
+    end.
 
 %% @doc Returns whether the hint has yet to be logged for this code. A cleared one returns. An open
 %% one keeps its words.
@@ -118,6 +130,12 @@ code(Module) ->
 %% Internals
 
 note(What, {Name, Reason, Code}) -> {Name, {What, Reason}, Code}.
+
+%% A process that is killed leaves its row behind.
+claim(Claim) ->
+    _ = [ets:delete_object(?MODULE, Row)
+         || {_, _, #{by := Pid}} = Row <- ets:lookup(?MODULE, Claim), not is_process_alive(Pid)],
+    ets:insert_new(?MODULE, {Claim, cleared, #{by => self()}}).
 
 %% Untrusted code can invent any number of hints, and must not crowd out the others.
 has_room({module, _}) -> true;

@@ -42,17 +42,13 @@ tell({Module, Reason, cured}, Host) ->
     tell({Module, Reason, refuted}, Host);
 tell({Module, Reason, Evidence} = Finding, Host) ->
     Key = key(Module, Reason),
-    IsKnown = quorate_tree_config:accepts(Module, Reason) orelse is_cured(Key, Evidence)
-        orelse not quorate_test_trees:is_testing()
-               andalso quorate_tree_hint_table:covers(Key, is_new(Reason, Evidence)),
-    case {IsKnown, not IsKnown andalso has_cure_in_source(Finding)} of
+    IsHarmless = quorate_tree_config:accepts(Module, Reason) orelse is_cured(Key, Evidence),
+    case {IsHarmless, quorate_test_trees:is_testing()} of
         {true, _} -> ok;
-        {_, true} -> tell({Module, Reason, cured}, Host);
-        _ ->
-            ok = add(Host, Module, hint(Finding)),
-            %% A watcher may have seen the cure meanwhile.
-            _ = is_cured(Key, Evidence) andalso tell({Module, Reason, refuted}, Host),
-            ok
+        {false, true} -> give(Finding, Host); % each test has its own hints
+        {false, false} ->
+            quorate_tree_hint_table:once(Key, is_new(Reason, Evidence),
+                                         fun() -> give(Finding, Host) end)
     end.
 
 -spec is_open(module(), quorate_tree_config:hint()) -> boolean().
@@ -91,6 +87,18 @@ age(Reason, Evidence) ->
     case is_new(Reason, Evidence) of
         true -> new;
         false -> old
+    end.
+
+give({Module, Reason, Evidence} = Finding, Host) ->
+    case has_cure_in_source(Finding) of
+        true ->
+            tell({Module, Reason, cured}, Host);
+        false ->
+            ok = add(Host, Module, hint(Finding)),
+            %% A watcher may have seen the cure meanwhile.
+            _ = is_cured(key(Module, Reason), Evidence)
+                andalso tell({Module, Reason, refuted}, Host),
+            ok
     end.
 
 is_cured(Key, Evidence) ->

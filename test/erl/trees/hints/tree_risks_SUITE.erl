@@ -12,7 +12,7 @@
 
 %% They read files.
 -define(HOST_CASES, [the_source_shows_lines_and_cures, the_working_directory_is_gone,
-                     each_exception_has_a_hint]).
+                     only_one_tree_words_a_hint, each_exception_has_a_hint]).
 -include("../ct_trees.hrl").
 
 -define(QUERIES, 'Elixir.Ecto.Repo.Queryable').
@@ -268,6 +268,29 @@ the_working_directory_is_gone(Config) -> on_node(Config, fun() ->
     after
         ok = file:set_cwd(Before)
     end
+end).
+
+%% Thousands of trees can show a hint at once. Those that word it can't save meanwhile.
+only_one_tree_words_a_hint(Config) -> on_node(Config, fun() ->
+    start(named(?ROOT, 0)),
+    {ok, _} = quorate:create_sandbox(rival, named({via, quorate_tree, rival}, 0),
+                                     #{tree => #{durable => true}}),
+    {ok, #{children := [#{pid := Rival}]}} = quorate_tree:info(rival),
+    Root = ct_watched:root(),
+    ok = sys:suspend(file_server_2), % a hint needs the working directory
+    try
+        0 = gen_server:call(Root, get),
+        quorate_ct:await(wording, fun() ->
+            {_, Calls} = process_info(whereis(file_server_2), messages),
+            lists:keymember({get_cwd}, 3, Calls)
+        end),
+        0 = gen_server:call(Rival, get),
+        ?assertMatch({ok, _}, quorate_tree:info(rival))
+    after
+        ok = sys:resume(file_server_2)
+    end,
+    says(called_by_pid, ["for the message get"]),
+    ok = quorate:stop_sandbox(rival)
 end).
 
 %% Timers and the return to a saved state concern every tree.
