@@ -313,6 +313,12 @@ endif
 .PHONY: analyzer core
 core: $B/libquorate_core.a
 analyzer: $(CORE_OBJECTS)
+ifeq ($(MODE),analyzer)
+# False alarms: an insertion sort that fills its array from the start, and a copy of a constant
+# struct of zeros. clang's analyzer still checks these files for uninitialized values.
+$(call objects,c_src/cluster/reach_view.c c_src/metrics/call_window.c): \
+    private CFLAGS += -Wno-analyzer-use-of-uninitialized-value
+endif
 # test/jobs.config has the jobs of each tier. They build what they alone need.
 # The runner first installs the packages of the jobs that are selected.
 runner = $(outside) QUORATE_EBIN='$(CURDIR)/$(EBIN)' DEPS=no \
