@@ -503,8 +503,8 @@ int main(void)
         TEST(a_replica_that_was_deleted_by_mistake_catches_up),
         TEST(a_member_without_its_directory_refuses_entries),
         TEST(a_member_without_its_directory_completes_no_copy),
-        TEST(a_member_catches_up_when_its_directory_returns),
         TEST(a_write_that_ends_after_the_pass_is_caught_up),
+        TEST(a_member_catches_up_when_its_directory_returns),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
