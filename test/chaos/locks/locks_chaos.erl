@@ -81,7 +81,7 @@ judge(Calls, Wakes) ->
     Counts = maps:to_list(locks_check:counts(Calls)),
     _ = [io:format("~s: ~0p~n", [Name, [{Kind, N} || {{O, Kind}, N} <- Counts, O =:= Otp]])
          || {Name, Otp} <- [{"library", library} | [{"OTP " ++ R, R} || R <- releases()]]],
-    case locks_check:violations(Calls, Wakes) of
+    case lists:filter(fun is_promised/1, locks_check:violations(Calls, Wakes)) of
         [] ->
             conclude(length(Calls), locks_check:missed_forgeries(Calls));
         Violations ->
@@ -89,6 +89,11 @@ judge(Calls, Wakes) ->
                  || Violation <- lists:sublist(Violations, 20)],
             1
     end.
+
+%% Each call for an id that may be evicted looks it up before it joins the queue, and those lookups
+%% can end in any order. The simulator checks the order within the queue.
+is_promised({overtaken, _, _}) -> os:getenv("EVICT") =/= "1";
+is_promised(_) -> true.
 
 conclude(Count, []) ->
     io:format("locks: ok, ~b calls are linearizable, and no promised times overlap~n", [Count]),
