@@ -7,10 +7,7 @@
 
 /* Names with their sizes, so that a look-up compares bytes only if the size
  * matches. */
-#define NAME(text)                                                \
-    {                                                             \
-        .data = (const uint8_t *)(text), .size = sizeof(text) - 1 \
-    }
+#define NAME(text) {.data = (const uint8_t *)(text), .size = sizeof(text) - 1}
 
 #define QUORATE      NAME("quorate")
 #define MANAGER      NAME("quorum_manager")
@@ -88,21 +85,18 @@
 #define POLICY         API_ARG_POLICY
 #define DEPLOY         API_ARG_DEPLOY
 
-#define A(...)      \
-    {               \
-        __VA_ARGS__ \
-    }
+#define A(...) {__VA_ARGS__}
 
 #define ROW(type, since, module, function, arity, route, right, arguments, \
             options)                                                       \
     {module,      NAME(function), arity,     API_##type,                   \
      API_##route, RIGHT_##right,  arguments, options},
 
-#define ROWS(type, since, module, function, arity, route, right, arguments, \
-             options, with_options)                                         \
-    {module,      NAME(function), arity,     API_##type,                    \
-     API_##route, RIGHT_##right,  arguments, (options)&API_ACCEPTS_LOCKS},  \
-        {module,      NAME(function), (arity) + 1,  API_##type,             \
+#define ROWS(type, since, module, function, arity, route, right, arguments,  \
+             options, with_options)                                          \
+    {module,      NAME(function), arity,     API_##type,                     \
+     API_##route, RIGHT_##right,  arguments, (options) & API_ACCEPTS_LOCKS}, \
+        {module,      NAME(function), (arity) + 1,  API_##type,              \
          API_##route, RIGHT_##right,  with_options, options},
 
 /* NOLINTNEXTLINE(misc-redundant-expression): most rows have no such bit */

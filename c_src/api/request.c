@@ -216,11 +216,10 @@ static int take_policy(struct bytes raw, struct api_request *request,
     return arguments_policy(raw, request, reason);
 }
 
-#define FIELD(name, field, ...)                                        \
-    {                                                                  \
-        .what = (name), .offset = offsetof(struct api_request, field), \
-        .pattern = __VA_ARGS__                                         \
-    }
+#define FIELD(name, field, ...)                     \
+    {.what = (name),                                \
+     .offset = offsetof(struct api_request, field), \
+     .pattern = __VA_ARGS__}
 #define TERM(name, field, size) FIELD(name, field, AS_RAW_IN(NULL, 0, size))
 
 /* An argument has a function that reads it, or else a field and a pattern. */

@@ -85,7 +85,7 @@ struct manifest {
         uint32_t pack;
         uint32_t offset;
         uint32_t at; /* of the entry in `bytes` */
-    } * places;
+    } *places;
     size_t entry_count;
 };
 

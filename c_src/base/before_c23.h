@@ -10,8 +10,8 @@
 
 /* NOLINTBEGIN(readability-identifier-naming) */
 #define static_assert _Static_assert
-#define thread_local _Thread_local
-#define typeof __typeof__
+#define thread_local  _Thread_local
+#define typeof        __typeof__
 /* NOLINTEND(readability-identifier-naming) */
 #endif
 

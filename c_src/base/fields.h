@@ -89,11 +89,13 @@ struct field {
 
 /* The rows for the member `at` of `struct type`. */
 #define FIELD_SIZE(type, at) sizeof(((struct type *)0)->at)
-#define FIELD_ROW(encoding, type, at, min, max, item)                         \
-    {                                                                         \
-        ENCODING_##encoding, offsetof(struct type, at), FIELD_SIZE(type, at), \
-            min, max, item                                                    \
-    }
+#define FIELD_ROW(encoding, type, at, min, max, item) \
+    {ENCODING_##encoding,                             \
+     offsetof(struct type, at),                       \
+     FIELD_SIZE(type, at),                            \
+     min,                                             \
+     max,                                             \
+     item}
 #define FIELD_U8_IN(type, at, min, max) FIELD_ROW(U8, type, at, min, max, NULL)
 #define FIELD_U32_IN(type, at, min, max) \
     FIELD_ROW(U32, type, at, min, max, NULL)

@@ -13,7 +13,7 @@ struct list {
 
 /* The structure of type `type` whose member `member` is at `node`. */
 #define LIST_ENTRY(node, type, member) \
-    ((type *)(void *)((char *)(node)-offsetof(type, member)))
+    ((type *)(void *)((char *)(node) - offsetof(type, member)))
 
 /* Iterates over the list. The current node must not be removed meanwhile. */
 #define LIST_FOREACH(node, head)                                \

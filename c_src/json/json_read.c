@@ -200,7 +200,7 @@ static bool take_escape(struct cursor *rest, struct buf *text)
     if (take_one_of(rest, letters)) {
         buf_put_u8(
             text,
-            (uint8_t) "\"\\/\b\f\n\r\t"[strchr(letters, letter) - letters]);
+            (uint8_t)"\"\\/\b\f\n\r\t"[strchr(letters, letter) - letters]);
         return true;
     }
     if (!take(rest, "u") || !take_hex(rest, &high) || high >> 10 == 0x37) {

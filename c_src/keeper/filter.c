@@ -19,18 +19,11 @@
 
 #define COUNT(array) (sizeof(array) / sizeof((array)[0]))
 /* The kernel reads only the low half of an int. */
-#define INT_IS(index, value)                                       \
-    {                                                              \
-        (index), SCMP_CMP_MASKED_EQ, 0xffffffff, (uint32_t)(value) \
-    }
-#define BITS_ARE(index, mask, value)                 \
-    {                                                \
-        (index), SCMP_CMP_MASKED_EQ, (mask), (value) \
-    }
-#define IS_NULL(index)             \
-    {                              \
-        (index), SCMP_CMP_EQ, 0, 0 \
-    }
+#define INT_IS(index, value) \
+    {(index), SCMP_CMP_MASKED_EQ, 0xffffffff, (uint32_t)(value)}
+#define BITS_ARE(index, mask, value) \
+    {(index), SCMP_CMP_MASKED_EQ, (mask), (value)}
+#define IS_NULL(index) {(index), SCMP_CMP_EQ, 0, 0}
 
 /* A name that this architecture lacks is skipped. */
 /* clang-format off */

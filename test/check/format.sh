@@ -1,6 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# Formatting: clang-format for C, mix format for Elixir, the written rules for
+# Formatting: clang-format-22 for C, mix format for Elixir, the written rules for
 # Erlang (100 columns, no tabs, no blanks at the end of a line), and the
 # licence on the first lines of each source file.
 . "$(dirname "$0")/common.sh"
@@ -11,8 +11,8 @@ mapfile -t ex_files < <(files_in "ex exs" erl test)
 mapfile -t sh_files < <(files_in "sh bash" test .ci packaging)
 
 if [ ${#c_files[@]} -gt 0 ]; then
-    if ! clang-format --dry-run -Werror "${c_files[@]}" 2>&1; then
-        finding "clang-format -i puts the files above right"
+    if ! clang-format-22 --dry-run -Werror "${c_files[@]}" 2>&1; then
+        finding "clang-format-22 -i puts the files above right"
     fi
 fi
 

@@ -12,8 +12,8 @@
 static const struct {
     const char *name;
     uint64_t eighths; /* of the size limit, for each of its files */
-} all_series[AUDIT_SERIES] = {
-    [AUDIT_CALLS] = {"audit", 3}, [AUDIT_REFUSED] = {"refused", 1}};
+} all_series[AUDIT_SERIES] = {[AUDIT_CALLS] = {"audit", 3},
+                              [AUDIT_REFUSED] = {"refused", 1}};
 
 void audit_path(const struct audit_files *files, enum audit_series series,
                 bool is_older, char ret_path[AUDIT_PATH_SIZE])

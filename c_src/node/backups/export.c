@@ -222,7 +222,7 @@ static void start_operation(struct node *node, struct request *request,
     export->has_task = operation->only_version || operation->type == STATE_SEAL;
     operation->deadline_ms = request->deadline.key;
     operation->user =
-        export->has_task ? (uintptr_t) & export->task : request->number;
+        export->has_task ? (uintptr_t)&export->task : request->number;
     rv = states_start(node, operation);
     if (rv != 0) {
         export->has_task = false;

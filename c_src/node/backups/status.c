@@ -166,11 +166,11 @@ static void propose(struct node *node, struct request *request)
     request_propose(node, request, &command, request_acknowledge);
 }
 
-#define STEP(function, name)                             \
-    {                                                    \
-        .type = API_##function, .repeat = HANDLER_AGAIN, \
-        .command = COMMAND_##name, .lead = propose       \
-    }
+#define STEP(function, name)    \
+    {.type = API_##function,    \
+     .repeat = HANDLER_AGAIN,   \
+     .command = COMMAND_##name, \
+     .lead = propose}
 
 static const struct handler status_handlers[] = {
     {.type = API_BACKUP_STATUS, .answer = put_status},

@@ -247,12 +247,13 @@ static void plan_when_formed(struct node *node, struct request *request)
     }
 }
 
-#define CHANGE(function)                                             \
-    {                                                                \
-        .type = API_CONFIG_##function, .repeat = HANDLER_BY_COMMAND, \
-        .command = COMMAND_CONFIGURE, .lead = request_read,          \
-        .at_read = plan_when_formed, .applied = applied              \
-    }
+#define CHANGE(function)            \
+    {.type = API_CONFIG_##function, \
+     .repeat = HANDLER_BY_COMMAND,  \
+     .command = COMMAND_CONFIGURE,  \
+     .lead = request_read,          \
+     .at_read = plan_when_formed,   \
+     .applied = applied}
 
 const struct handler config_change_handlers[] = {
     CHANGE(SET),   CHANGE(DELETE),  CHANGE(REVERT),

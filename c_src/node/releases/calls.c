@@ -415,12 +415,13 @@ static void forget(struct node *node, struct request *request)
     }
 }
 
-#define STEP(name, function)                                     \
-    {                                                            \
-        .type = API_DEPLOY_##name, .repeat = HANDLER_BY_COMMAND, \
-        .command = COMMAND_DEPLOY_STEP, .lead = request_read,    \
-        .at_read = (function), .applied = stepped                \
-    }
+#define STEP(name, function)         \
+    {.type = API_DEPLOY_##name,      \
+     .repeat = HANDLER_BY_COMMAND,   \
+     .command = COMMAND_DEPLOY_STEP, \
+     .lead = request_read,           \
+     .at_read = (function),          \
+     .applied = stepped}
 
 const struct handler releases_handlers[] = {
     {.type = API_DEPLOY_LIST, .answer = report_list},

@@ -19,15 +19,9 @@ struct row {
     struct bytes second;
 };
 
-#define RAW(text)                                                 \
-    {                                                             \
-        .data = (const uint8_t *)(text), .size = sizeof(text) - 1 \
-    }
+#define RAW(text)    {.data = (const uint8_t *)(text), .size = sizeof(text) - 1}
 #define RAW_OF(text) bytes_of(text, sizeof(text) - 1)
-#define ROW(name, first, second)      \
-    {                                 \
-        name, RAW(first), RAW(second) \
-    }
+#define ROW(name, first, second) {name, RAW(first), RAW(second)}
 
 #define NODE     "w\3a@b"
 #define PID      "X" NODE "\0\0\0\1\0\0\0\2\0\0\0\3"

@@ -15,10 +15,7 @@ struct row {
     size_t size;
 };
 
-#define ROW(text)              \
-    {                          \
-        text, sizeof(text) - 1 \
-    }
+#define ROW(text) {text, sizeof(text) - 1}
 
 static const struct row rows[] = {
     ROW("a\1"),

@@ -17,10 +17,7 @@ struct row {
     int expected;
 };
 
-#define ROW(name, text, expected)                \
-    {                                            \
-        name, text, sizeof(text) - 1, (expected) \
-    }
+#define ROW(name, text, expected) {name, text, sizeof(text) - 1, (expected)}
 
 #define NODE "w\3a@b"
 #define PID  "X" NODE "\0\0\0\1\0\0\0\2\0\0\0\3"

@@ -85,10 +85,10 @@ static void agrees_with_a_naive_matcher(void **state)
         bool is_match;
 
         for (size_t i = 0; i < pattern_size; i++) {
-            pattern[i] = (uint8_t) "ab*"[rng_below(&rng, 3)];
+            pattern[i] = (uint8_t)"ab*"[rng_below(&rng, 3)];
         }
         for (size_t i = 0; i < name_size; i++) {
-            name[i] = (uint8_t) "ab"[rng_below(&rng, 2)];
+            name[i] = (uint8_t)"ab"[rng_below(&rng, 2)];
         }
         is_match = pattern_matches(bytes_of(pattern, pattern_size),
                                    bytes_of(name, name_size));

@@ -32,18 +32,21 @@ enum {
  * outside a round: a member that no longer does rounds deletes its entries,
  * since nothing keeps them current. */
 static const bool allowed_moves[ROUND_STEPS][ROUND_STEPS] = {
-    [ROUND_IDLE] =
-        {[ROUND_UNCHECK] = true, [ROUND_PROBE] = true, [ROUND_IDLE] = true},
+    [ROUND_IDLE] = {[ROUND_UNCHECK] = true,
+                    [ROUND_PROBE] = true,
+                    [ROUND_IDLE] = true},
     [ROUND_UNCHECK] = {[ROUND_PROBE] = true, [ROUND_IDLE] = true},
     [ROUND_PROBE] = {[ROUND_PROBE] = true,
                      [ROUND_SCAN] = true,
                      [ROUND_CHANGES] = true,
                      [ROUND_SAVE] = true,
                      [ROUND_IDLE] = true},
-    [ROUND_SCAN] =
-        {[ROUND_PROBE] = true, [ROUND_SAVE] = true, [ROUND_IDLE] = true},
-    [ROUND_CHANGES] =
-        {[ROUND_PROBE] = true, [ROUND_SAVE] = true, [ROUND_IDLE] = true},
+    [ROUND_SCAN] = {[ROUND_PROBE] = true,
+                    [ROUND_SAVE] = true,
+                    [ROUND_IDLE] = true},
+    [ROUND_CHANGES] = {[ROUND_PROBE] = true,
+                       [ROUND_SAVE] = true,
+                       [ROUND_IDLE] = true},
     [ROUND_SAVE] = {[ROUND_COMPARE] = true, [ROUND_IDLE] = true},
     [ROUND_COMPARE] = {[ROUND_IDLE] = true},
 };

@@ -18,19 +18,21 @@ struct contender {
 };
 
 /* A leader is killed about once a minute, and 1 % of the messages are lost. */
-#define USUAL(kind, plan_ms)                                 \
-    {                                                        \
-        .profile = (kind), .leader_kill_ms = LEADER_KILL_MS, \
-        .rebalance_ms = (plan_ms), .loss_permille = 10       \
-    }
+#define USUAL(kind, plan_ms)           \
+    {.profile = (kind),                \
+     .leader_kill_ms = LEADER_KILL_MS, \
+     .rebalance_ms = (plan_ms),        \
+     .loss_permille = 10}
 /* And workers are killed, 5 % of the messages are lost, others are late, and
  * other programs use up to a fifth of each worker. */
-#define FAULTY(kind, plan_ms)                                           \
-    {                                                                   \
-        .profile = (kind), .leader_kill_ms = LEADER_KILL_MS,            \
-        .rebalance_ms = (plan_ms), .worker_kill_ms = 60000,             \
-        .loss_permille = 50, .slow_permille = 20, .other_permille = 200 \
-    }
+#define FAULTY(kind, plan_ms)          \
+    {.profile = (kind),                \
+     .leader_kill_ms = LEADER_KILL_MS, \
+     .rebalance_ms = (plan_ms),        \
+     .worker_kill_ms = 60000,          \
+     .loss_permille = 50,              \
+     .slow_permille = 20,              \
+     .other_permille = 200}
 
 enum {
     SPREAD,

@@ -82,8 +82,8 @@ static void tolerance_counts_links_that_work(void **state)
     reach->matrix.links[second] |= (uint16_t)(1U << third);
     reach->matrix.links[third] |= (uint16_t)(1U << second);
     assert_int_equal(partitions_failure_tolerance(f->node), 1);
-    reach->matrix.links[second] &= (uint16_t) ~(1U << third);
-    reach->matrix.links[third] &= (uint16_t) ~(1U << second);
+    reach->matrix.links[second] &= (uint16_t)~(1U << third);
+    reach->matrix.links[third] &= (uint16_t)~(1U << second);
     assert_int_equal(partitions_failure_tolerance(f->node), 0);
 }
 

@@ -259,9 +259,7 @@ static inline int set_up_placed(void **state)
 }
 
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
-#define TEST_PLACED(name)                                     \
-    {                                                         \
-#name "_placed", name, set_up_placed, tear_down, NULL \
-    }
+#define TEST_PLACED(name) \
+    {#name "_placed", name, set_up_placed, tear_down, NULL}
 
 #endif
