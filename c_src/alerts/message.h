@@ -5,7 +5,6 @@
 #define QUORATE_ALERTS_MESSAGE_H
 
 #include "alerts/table.h"
-#include "base/attr.h"
 #include "base/buf.h"
 
 enum { ALERT_LABELS_MAX = 8 };
@@ -18,8 +17,9 @@ struct alert_labels {
 };
 
 /* Parses "env=prod, team=core". ERR_BADARG, with a sentence in `error`. */
-int alert_labels_parse(struct bytes text, struct alert_labels *ret_labels,
-                       struct buf *error) MUST_USE;
+[[nodiscard]] int alert_labels_parse(struct bytes text,
+                                     struct alert_labels *ret_labels,
+                                     struct buf *error);
 
 struct alert_message {
     struct bytes member; /* the sender */

@@ -6,7 +6,6 @@
 #define QUORATE_API_ARGUMENTS_H
 
 #include "api/request.h"
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "etf/match.h"
@@ -14,17 +13,17 @@
 #include <stdint.h>
 
 /* Appends an atom, and returns ERR_BADARG. */
-int arguments_fail(struct buf *reason, const char *what) MUST_USE;
+[[nodiscard]] int arguments_fail(struct buf *reason, const char *what);
 
 /* Appends {unknown_option, Key}, or the atom alone if the key is long, and
  * returns ERR_BADARG. */
-int arguments_fail_key(struct buf *reason, struct bytes key) MUST_USE;
+[[nodiscard]] int arguments_fail_key(struct buf *reason, struct bytes key);
 
 /* Reads options by AS_CLOSED_MAP or AS_KEYWORDS. The What is the key of an
  * invalid value, unless an AS_CALL has appended a reason, or `what` if the term
  * is no map. */
-int arguments_map(struct bytes raw, struct term_pattern map, const char *what,
-                  struct buf *reason) MUST_USE;
+[[nodiscard]] int arguments_map(struct bytes raw, struct term_pattern map,
+                                const char *what, struct buf *reason);
 #define ARGUMENTS_MAP(raw, keys, what, reason)                               \
     arguments_map(raw, (struct term_pattern)AS_CLOSED_MAP(keys, NULL), what, \
                   reason)
@@ -46,53 +45,58 @@ struct arguments_text {
     uint8_t *room; /* REGISTRY_ID_SIZE_MAX bytes */
 };
 
-int arguments_read_id(struct bytes raw, void *text) MUST_USE;
-int arguments_read_consistency(struct bytes raw, void *route) MUST_USE;
+[[nodiscard]] int arguments_read_id(struct bytes raw, void *text);
+[[nodiscard]] int arguments_read_consistency(struct bytes raw, void *route);
 
 /* Reads an id: a binary, string or atom of 1 to 255 bytes (the characters of a
  * string are converted to UTF-8 in `text`). `what` names it in the error. */
-int arguments_id(struct bytes raw, const char *what,
-                 uint8_t text[REGISTRY_ID_SIZE_MAX], struct bytes *ret_id,
-                 struct buf *reason) MUST_USE;
+[[nodiscard]] int arguments_id(struct bytes raw, const char *what,
+                               uint8_t text[REGISTRY_ID_SIZE_MAX],
+                               struct bytes *ret_id, struct buf *reason);
 
 /* As arguments_id(), and an integer stands for its decimal digits. */
-int arguments_sandbox_id(struct bytes raw, const char *what,
-                         uint8_t text[REGISTRY_ID_SIZE_MAX],
-                         struct bytes *ret_id, struct buf *reason) MUST_USE;
+[[nodiscard]] int arguments_sandbox_id(struct bytes raw, const char *what,
+                                       uint8_t text[REGISTRY_ID_SIZE_MAX],
+                                       struct bytes *ret_id,
+                                       struct buf *reason);
 
 /* Reads a list of different node names (atoms), at most API_NODES_MAX. */
-int arguments_nodes(struct bytes raw, struct api_request *request,
-                    struct buf *reason) MUST_USE;
+[[nodiscard]] int arguments_nodes(struct bytes raw, struct api_request *request,
+                                  struct buf *reason);
 
 /* Reads the node name of a member, in any form of an id. */
-int arguments_node(struct bytes raw, struct api_request *request,
-                   struct buf *reason) MUST_USE;
+[[nodiscard]] int arguments_node(struct bytes raw, struct api_request *request,
+                                 struct buf *reason);
 
 /* Reads #{cpu => Millicores, memory => MiB, custom => Map}, all optional. The
  * last one is only checked. */
-int arguments_resources(struct bytes raw, struct resources *ret_resources,
-                        struct buf *reason) MUST_USE;
+[[nodiscard]] int arguments_resources(struct bytes raw,
+                                      struct resources *ret_resources,
+                                      struct buf *reason);
 
 /* Reads these into a request. */
-int arguments_needs(struct bytes raw, struct api_request *request,
-                    struct buf *reason) MUST_USE;
+[[nodiscard]] int arguments_needs(struct bytes raw, struct api_request *request,
+                                  struct buf *reason);
 
 /* budget.c: checks the option `budget`. The What is `budget`, or {budget,
  * Key}. */
-int arguments_budget(struct bytes raw, struct api_request *request,
-                     struct buf *reason) MUST_USE;
+[[nodiscard]] int arguments_budget(struct bytes raw,
+                                   struct api_request *request,
+                                   struct buf *reason);
 
 /* isolation.c: checks a policy. The What is `isolation`, or {isolation, {Key,
  * Why}}. */
-int arguments_policy(struct bytes raw, struct api_request *request,
-                     struct buf *reason) MUST_USE;
+[[nodiscard]] int arguments_policy(struct bytes raw,
+                                   struct api_request *request,
+                                   struct buf *reason);
 
 /* tree_option.c: checks the option `tree`. The What is {tree, Why}. */
-int arguments_tree(struct bytes raw, struct api_request *request,
-                   struct buf *reason) MUST_USE;
+[[nodiscard]] int arguments_tree(struct bytes raw, struct api_request *request,
+                                 struct buf *reason);
 
 /* options.c: reads the options map of `request->function`. */
-int arguments_options(struct bytes raw, struct api_request *request,
-                      struct buf *reason) MUST_USE;
+[[nodiscard]] int arguments_options(struct bytes raw,
+                                    struct api_request *request,
+                                    struct buf *reason);
 
 #endif

@@ -5,13 +5,13 @@
 #define QUORATE_API_BACKUP_H
 
 #include "api/request.h"
-#include "base/attr.h"
 #include "base/buf.h"
 
 /* Reads the map into `request->backup`, and the keys `id`, `after`, `node`,
  * `epoch`, `seq`, `copy` and `timeout` into the fields of these names. 0, or
  * ERR_BADARG with a reason, as arguments.h. */
-int backup_take_arguments(struct bytes raw, struct api_request *request,
-                          struct buf *reason) MUST_USE;
+[[nodiscard]] int backup_take_arguments(struct bytes raw,
+                                        struct api_request *request,
+                                        struct buf *reason);
 
 #endif

@@ -13,8 +13,9 @@
 
 /* Reads the options into `request->deployment`. Errors as in
  * arguments.h. */
-int deployment_take_options(struct bytes raw, struct api_request *request,
-                            struct buf *reason) MUST_USE;
+[[nodiscard]] int deployment_take_options(struct bytes raw,
+                                          struct api_request *request,
+                                          struct buf *reason);
 
 /* Sets the defaults, also for a call without options. */
 void deployment_set_defaults(struct api_request *request);

@@ -4,7 +4,6 @@
 #define QUORATE_API_FUNCTIONS_H
 
 #include "api/function_table.h"
-#include "base/attr.h"
 #include "base/bytes.h"
 #include "security/role.h"
 

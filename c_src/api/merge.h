@@ -11,21 +11,23 @@
 #define QUORATE_API_MERGE_H
 
 #include "api/request.h"
-#include "base/attr.h"
 #include "base/buf.h"
 #include "registry/registry.h"
 
-int merge_take(struct bytes raw, struct api_request *request,
-               struct buf *reason) MUST_USE;
-int merge_take_target(struct bytes raw, struct api_request *request,
-                      struct buf *reason) MUST_USE;
-int merge_take_record(struct bytes raw, struct api_request *request,
-                      struct buf *reason) MUST_USE;
-int merge_take_merged(struct bytes raw, struct api_request *request,
-                      struct buf *reason) MUST_USE;
+[[nodiscard]] int merge_take(struct bytes raw, struct api_request *request,
+                             struct buf *reason);
+[[nodiscard]] int merge_take_target(struct bytes raw,
+                                    struct api_request *request,
+                                    struct buf *reason);
+[[nodiscard]] int merge_take_record(struct bytes raw,
+                                    struct api_request *request,
+                                    struct buf *reason);
+[[nodiscard]] int merge_take_merged(struct bytes raw,
+                                    struct api_request *request,
+                                    struct buf *reason);
 /* Reads a version, into `epoch` and `seq`; {0, 0}: nothing was stored. */
-int merge_take_seen(struct bytes raw, struct api_request *request,
-                    struct buf *reason) MUST_USE;
+[[nodiscard]] int merge_take_seen(struct bytes raw, struct api_request *request,
+                                  struct buf *reason);
 
 /* Reads a list of merged clusters that merge_take_merged() has accepted, as the
  * bytes of the command ADMIT. */

@@ -6,7 +6,6 @@
 #define QUORATE_API_REQUEST_H
 
 #include "api/functions.h"
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "base/rng.h"
@@ -203,25 +202,28 @@ struct api_request {
  * of {error, {badarg, What}} is appended to `error_reason` as a raw term: the
  * atom of the argument or option (id, epoch, spec, timeout, ...), or
  * {unknown_option, Key}. After an error `ret_request` is undefined. */
-int api_decode(struct bytes module, struct bytes function, struct bytes args,
-               uint32_t arity, struct api_request *ret_request,
-               struct buf *error_reason) MUST_USE;
+[[nodiscard]] int api_decode(struct bytes module, struct bytes function,
+                             struct bytes args, uint32_t arity,
+                             struct api_request *ret_request,
+                             struct buf *error_reason);
 
 /* As api_decode(), for a function that was looked up. `spans` has the positions
  * of long arguments, or is NULL. */
 struct etf_spans;
-int api_decode_args(const struct api_function *function, struct bytes args,
-                    const struct etf_spans *spans,
-                    struct api_request *ret_request,
-                    struct buf *error_reason) MUST_USE;
+[[nodiscard]] int api_decode_args(const struct api_function *function,
+                                  struct bytes args,
+                                  const struct etf_spans *spans,
+                                  struct api_request *ret_request,
+                                  struct buf *error_reason);
 
 /* Checks that other nodes can decode the terms of a request that are stored or
  * passed on unchanged: no map in them has two equal keys, and none is nested
  * too deeply. Ignores terms of `size_max` bytes or more. 0; ERR_BADARG with
  * What, {equal_keys, Argument} or {limit, depth}; ERR_NOMEM. Takes time linear
  * in their size, so it is done once for each call, by the first member. */
-int api_check_terms(const struct api_request *request, size_t size_max,
-                    struct rng *rng, struct buf *error_reason) MUST_USE;
+[[nodiscard]] int api_check_terms(const struct api_request *request,
+                                  size_t size_max, struct rng *rng,
+                                  struct buf *error_reason);
 
 /* Appends the What of such an error. `err` is the result of etf_keys_differ()
  * for the argument `what`, ERR_MALFORMED or ERR_LIMIT. Returns ERR_BADARG. */
@@ -229,7 +231,7 @@ int api_fail_term(int err, const char *what, struct buf *error_reason);
 
 /* Appends the arguments of a creation without its option `tree`, and with what
  * follows from it. Errors: as api_decode(), or those of the buffer. */
-int api_wrap_tree(const struct api_request *request, struct buf *args,
-                  struct buf *error_reason) MUST_USE;
+[[nodiscard]] int api_wrap_tree(const struct api_request *request,
+                                struct buf *args, struct buf *error_reason);
 
 #endif

@@ -11,12 +11,12 @@
 #include "api/request.h"
 
 /* Checks the argument, and keeps it in `meta`. Errors as in arguments.h. */
-int serials_take(struct bytes raw, struct api_request *request,
-                 struct buf *reason) MUST_USE;
+[[nodiscard]] int serials_take(struct bytes raw, struct api_request *request,
+                               struct buf *reason);
 
 /* Appends the entries (security/revocations.h) of such a term. `entries` may be
  * NULL. ERR_BADARG, ERR_LIMIT. */
-int serials_read(struct bytes raw, struct buf *entries) MUST_USE;
+[[nodiscard]] int serials_read(struct bytes raw, struct buf *entries);
 
 /* Appends entries as a list of maps. */
 void serials_put(struct buf *term, struct bytes entries);

@@ -5,7 +5,6 @@
 #ifndef QUORATE_API_STORED_H
 #define QUORATE_API_STORED_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "etf/build.h"
 #include "state/chain.h"
@@ -18,10 +17,11 @@ void stored_put_head(struct buf *buf, struct bytes value);
 bool stored_unwrap(struct bytes raw, struct bytes *ret_chain);
 
 /* Reads latest, previous, {Epoch, Seq} or {time, UnixMs}. ERR_BADARG. */
-int stored_read_at(struct bytes raw, struct chain_at *ret_at) MUST_USE;
+[[nodiscard]] int stored_read_at(struct bytes raw, struct chain_at *ret_at);
 
 /* Reads none, or {Seq, Size, Crc}. ERR_BADARG. */
-int stored_read_base(struct bytes raw, struct state_base *ret_base) MUST_USE;
+[[nodiscard]] int stored_read_base(struct bytes raw,
+                                   struct state_base *ret_base);
 
 /* Appends {Epoch, Seq}. */
 void stored_put_version(struct buf *buf, struct state_version version);

@@ -3,7 +3,6 @@
 #ifndef QUORATE_BACKUP_COMPRESSION_H
 #define QUORATE_BACKUP_COMPRESSION_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
 
@@ -14,17 +13,18 @@ struct compression {
 };
 
 /* ERR_NOMEM; ERR_UNSUPPORTED, with a sentence in `error`. */
-int compression_init(struct compression *compression,
-                     struct buf *error) MUST_USE;
+[[nodiscard]] int compression_init(struct compression *compression,
+                                   struct buf *error);
 void compression_close(struct compression *compression);
 
 /* Appends one frame. Errors are those of the buffer. */
-int compression_put(struct compression *compression, struct bytes bytes,
-                    struct buf *out) MUST_USE;
+[[nodiscard]] int compression_put(struct compression *compression,
+                                  struct bytes bytes, struct buf *out);
 
 /* Replaces the content of `out` by that of a frame. ERR_CORRUPT unless that has
  * exactly `size` bytes; errors of the buffer. */
-int compression_take(struct compression *compression, struct bytes frame,
-                     size_t size, struct buf *out) MUST_USE;
+[[nodiscard]] int compression_take(struct compression *compression,
+                                   struct bytes frame, size_t size,
+                                   struct buf *out);
 
 #endif

@@ -3,7 +3,6 @@
 #ifndef QUORATE_BACKUP_CRYPTO_H
 #define QUORATE_BACKUP_CRYPTO_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
 
@@ -42,12 +41,13 @@ struct digest crypto_derive(const struct backup_key *key, const char *purpose,
 /* Encrypts or decrypts `size` bytes in place with AES-256-GCM. The nonce is
  * zero, so `key` must be used for one message only. Decryption fails with
  * ERR_CORRUPT if the tag doesn't match; ERR_NOMEM. */
-int crypto_encrypt(const struct digest *key, struct bytes associated,
-                   uint8_t *data, size_t size,
-                   uint8_t ret_tag[CRYPTO_TAG_SIZE]) MUST_USE;
-int crypto_decrypt(const struct digest *key, struct bytes associated,
-                   uint8_t *data, size_t size,
-                   const uint8_t tag[CRYPTO_TAG_SIZE]) MUST_USE;
+[[nodiscard]] int crypto_encrypt(const struct digest *key,
+                                 struct bytes associated, uint8_t *data,
+                                 size_t size, uint8_t ret_tag[CRYPTO_TAG_SIZE]);
+[[nodiscard]] int crypto_decrypt(const struct digest *key,
+                                 struct bytes associated, uint8_t *data,
+                                 size_t size,
+                                 const uint8_t tag[CRYPTO_TAG_SIZE]);
 
 /* The keys that a file can stand for. The first is for new repositories.
  * Earlier releases used the exact bytes of a text of several lines, so the
@@ -61,7 +61,8 @@ struct backup_keys {
 /* Reads a key file: a text, whose byte-order mark, line ends and white space
  * around lines don't count, or binary data. On error (ERR_REFUSED) appends a
  * sentence. */
-int crypto_read_key(const char *path, struct backup_keys *ret_keys,
-                    struct buf *error) MUST_USE;
+[[nodiscard]] int crypto_read_key(const char *path,
+                                  struct backup_keys *ret_keys,
+                                  struct buf *error);
 
 #endif

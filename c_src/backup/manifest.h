@@ -90,10 +90,11 @@ struct manifest {
 };
 
 /* Checks and indexes a manifest. ERR_CORRUPT, ERR_NOMEM. */
-int manifest_init(struct manifest *manifest, struct bytes bytes) MUST_USE;
+[[nodiscard]] int manifest_init(struct manifest *manifest, struct bytes bytes);
 /* The same for a part of `whole`, to whose packs its entries refer. */
-int manifest_init_part(struct manifest *part, struct bytes bytes,
-                       const struct manifest *whole, size_t index) MUST_USE;
+[[nodiscard]] int manifest_init_part(struct manifest *part, struct bytes bytes,
+                                     const struct manifest *whole,
+                                     size_t index);
 void manifest_close(struct manifest *manifest);
 
 /* The ids after `after` up to `last`. An empty bound is no bound. */

@@ -12,8 +12,8 @@
 
 /* Notes that restores must leave out what this id had up to an epoch. The name
  * has a keyed hash in place of the id. */
-int notes_put_erasure(struct repository *repository, struct bytes id,
-                      uint64_t epoch) MUST_USE;
+[[nodiscard]] int notes_put_erasure(struct repository *repository,
+                                    struct bytes id, uint64_t epoch);
 
 /* Returns whether a listing of NOTES_ERASURES excludes a record. */
 bool notes_is_erased(const struct repository *repository,
@@ -21,8 +21,8 @@ bool notes_is_erased(const struct repository *repository,
                      const struct backup_record *record);
 
 /* Records what `prune` has deleted. Only people read this mark. */
-int notes_put_pruning(struct repository *repository, uint64_t backups,
-                      uint64_t objects) MUST_USE;
+[[nodiscard]] int notes_put_pruning(struct repository *repository,
+                                    uint64_t backups, uint64_t objects);
 
 enum mark_kind {
     MARK_RESTORED, /* a backup of the cluster, into epochs above this epoch */

@@ -20,14 +20,14 @@ enum { OBJECT_NAME_SIZE_MAX = 95 };
 #define OBJECT_SIZE_MAX ((size_t)UINT32_MAX)
 
 /* Replaces the content of `out` by an object. Errors of the buffer. */
-int object_seal(const struct backup_key *key, const char *name,
-                enum object_format format, struct bytes payload,
-                struct buf *out) MUST_USE;
+[[nodiscard]] int object_seal(const struct backup_key *key, const char *name,
+                              enum object_format format, struct bytes payload,
+                              struct buf *out);
 
 /* Checks an object, and decrypts it in place. The payload is borrowed from it.
  * ERR_CORRUPT; ERR_UNSUPPORTED: a newer format; ERR_AUTH: it is encrypted and
  * there is no key, or the reverse. */
-int object_open(const struct backup_key *key, const char *name,
-                struct buf *object, struct bytes *ret_payload) MUST_USE;
+[[nodiscard]] int object_open(const struct backup_key *key, const char *name,
+                              struct buf *object, struct bytes *ret_payload);
 
 #endif

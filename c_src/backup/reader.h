@@ -30,9 +30,9 @@ struct backup_reader {
 
 /* Reads the manifest, which becomes the current part. The caller closes the
  * reader, also after an error. A zeroed reader may be closed, too. */
-int backup_reader_open(struct backup_reader *reader,
-                       struct repository *repository,
-                       const struct backup_summary *summary) MUST_USE;
+[[nodiscard]] int backup_reader_open(struct backup_reader *reader,
+                                     struct repository *repository,
+                                     const struct backup_summary *summary);
 void backup_reader_close(struct backup_reader *reader);
 
 struct object_name backup_reader_pack_name(const struct backup_reader *reader,
@@ -43,7 +43,8 @@ struct object_name backup_reader_part_name(const struct backup_reader *reader,
 
 /* Makes a part the current part; `part_count` is the manifest itself. Entries
  * are borrowed until the part changes. */
-int backup_reader_seek(struct backup_reader *reader, size_t index) MUST_USE;
+[[nodiscard]] int backup_reader_seek(struct backup_reader *reader,
+                                     size_t index);
 
 /* Returns an entry of the current part, as manifest_entry(). */
 struct manifest_entry backup_reader_entry(const struct backup_reader *reader,
@@ -53,20 +54,20 @@ struct manifest_entry backup_reader_entry(const struct backup_reader *reader,
 /* Finds the entry of a sandbox, or any entry of its conflict copies, by the
  * kind and the id of `record`, which it completes. ERR_NOT_FOUND, without a
  * sentence. */
-int backup_reader_find(struct backup_reader *reader,
-                       struct backup_record *record,
-                       struct manifest_entry *ret_entry) MUST_USE;
+[[nodiscard]] int backup_reader_find(struct backup_reader *reader,
+                                     struct backup_record *record,
+                                     struct manifest_entry *ret_entry);
 
 /* Checks that a listing of the series has all parts and packs that the backup
  * uses, with their sizes. It may change the current part. */
-int backup_reader_find_packs(struct backup_reader *reader,
-                             const struct listing *listing) MUST_USE;
+[[nodiscard]] int backup_reader_find_packs(struct backup_reader *reader,
+                                           const struct listing *listing);
 
 /* Reads the state of an entry, and checks its digest. The bytes are borrowed
  * until the next call. Reading in the order of a part's places loads each
  * pack once. */
-int backup_reader_state(struct backup_reader *reader,
-                        const struct manifest_entry *entry,
-                        struct bytes *ret_state) MUST_USE;
+[[nodiscard]] int backup_reader_state(struct backup_reader *reader,
+                                      const struct manifest_entry *entry,
+                                      struct bytes *ret_state);
 
 #endif

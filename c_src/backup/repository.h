@@ -57,33 +57,35 @@ struct repository_config {
 };
 
 /* The caller closes it, also after an error. */
-int repository_open(struct repository *repository,
-                    const struct repository_config *config,
-                    struct buf *error) MUST_USE;
+[[nodiscard]] int repository_open(struct repository *repository,
+                                  const struct repository_config *config,
+                                  struct buf *error);
 void repository_close(struct repository *repository);
 
 /* Writes the object `repository`, unless the open repository has it. */
-int repository_create(struct repository *repository) MUST_USE;
+[[nodiscard]] int repository_create(struct repository *repository);
 
 /* --- Objects -------------------------------------------------------------- */
 
 /* `ret_size`: of the object; may be NULL. */
-int repository_put(struct repository *repository, const char *name,
-                   struct bytes payload, uint64_t *ret_size) MUST_USE;
-int repository_put_as(struct repository *repository, const char *name,
-                      enum object_format format, struct bytes payload,
-                      uint64_t *ret_size) MUST_USE;
+[[nodiscard]] int repository_put(struct repository *repository,
+                                 const char *name, struct bytes payload,
+                                 uint64_t *ret_size);
+[[nodiscard]] int repository_put_as(struct repository *repository,
+                                    const char *name, enum object_format format,
+                                    struct bytes payload, uint64_t *ret_size);
 
 /* The payload is borrowed from `room`, whose limit is that of the object. */
-int repository_get(struct repository *repository, const char *name,
-                   struct buf *room, struct bytes *ret_payload) MUST_USE;
+[[nodiscard]] int repository_get(struct repository *repository,
+                                 const char *name, struct buf *room,
+                                 struct bytes *ret_payload);
 
 /* Appends that an object is damaged, and returns ERR_CORRUPT. */
 int repository_damaged(struct repository *repository, const char *name);
 
 /* Replaces the listing by that of a folder. */
-int repository_list(struct repository *repository, const char *folder,
-                    struct listing *listing) MUST_USE;
+[[nodiscard]] int repository_list(struct repository *repository,
+                                  const char *folder, struct listing *listing);
 void listing_close(struct listing *listing);
 
 /* Returns the position of the first name that is not below `name`. */
@@ -116,22 +118,23 @@ bool repository_find_before(const struct repository *repository,
                             struct backup_summary *ret_backup);
 
 /* Reads the summary of a backup whose names are set. */
-int repository_read_summary(struct repository *repository,
-                            struct backup_summary *backup) MUST_USE;
+[[nodiscard]] int repository_read_summary(struct repository *repository,
+                                          struct backup_summary *backup);
 
 /* Reads the summary of the backup with this name; NULL: of the newest backup.
  * ERR_NOT_FOUND. */
-int repository_choose(struct repository *repository, const char *name,
-                      struct backup_summary *ret_backup) MUST_USE;
+[[nodiscard]] int repository_choose(struct repository *repository,
+                                    const char *name,
+                                    struct backup_summary *ret_backup);
 
 /* As repository_find_before(), and reads the summary. Skips damaged summaries.
  * ERR_NOT_FOUND, without a sentence: there is none. */
-int repository_read_before(struct repository *repository,
-                           const struct backup_name *before,
-                           struct backup_summary *ret_backup) MUST_USE;
+[[nodiscard]] int repository_read_before(struct repository *repository,
+                                         const struct backup_name *before,
+                                         struct backup_summary *ret_backup);
 
 /* Finds the greatest epoch of all backups. */
-int repository_greatest_epoch(struct repository *repository,
-                              uint64_t *ret_epoch) MUST_USE;
+[[nodiscard]] int repository_greatest_epoch(struct repository *repository,
+                                            uint64_t *ret_epoch);
 
 #endif

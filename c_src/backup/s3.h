@@ -36,23 +36,25 @@ struct s3_config {
 /* s3_config.c: reads BUCKET/PREFIX, the variables AWS_..., and the files
  * `credentials` and `config`. It asks no service for credentials. ERR_BADARG or
  * ERR_REFUSED, with a sentence in `error`. */
-int s3_configure(const char *location, struct s3_config *ret_config,
-                 struct buf *error) MUST_USE;
+[[nodiscard]] int s3_configure(const char *location,
+                               struct s3_config *ret_config, struct buf *error);
 
 /* Copies a value that may go into a header. ERR_REFUSED, with a sentence that
  * has the name and not the value. */
-int s3_copy(struct bytes value, const char *name, char *ret_text, size_t room,
-            struct buf *error) MUST_USE;
+[[nodiscard]] int s3_copy(struct bytes value, const char *name, char *ret_text,
+                          size_t room, struct buf *error);
 
 /* s3_credentials.c: temporary credentials. Errors have a sentence. */
-int s3_credentials_from_process(struct s3_config *config, uint32_t timeout_ms,
-                                struct buf *error) MUST_USE;
+[[nodiscard]] int s3_credentials_from_process(struct s3_config *config,
+                                              uint32_t timeout_ms,
+                                              struct buf *error);
 
 /* The form and the answer of AssumeRoleWithWebIdentity. */
-int s3_credentials_put_form(struct buf *form, const struct s3_config *config,
-                            struct buf *error) MUST_USE;
-int s3_credentials_from_sts(struct s3_config *config, struct bytes xml,
-                            struct buf *error) MUST_USE;
+[[nodiscard]] int s3_credentials_put_form(struct buf *form,
+                                          const struct s3_config *config,
+                                          struct buf *error);
+[[nodiscard]] int s3_credentials_from_sts(struct s3_config *config,
+                                          struct bytes xml, struct buf *error);
 
 /* s3_protocol.c */
 struct s3_request {
@@ -77,7 +79,8 @@ bool s3_find_element(struct bytes xml, const char *name, struct buf *ret_text);
 /* Visits the objects in a page of ListObjectsV2, without `prefix` in their
  * names. `ret_token` gets the token of the next page, or is emptied.
  * ERR_MALFORMED, or the error of `visit`. */
-int s3_read_page(struct bytes xml, const char *prefix, storage_visit_cb *visit,
-                 void *arg, struct buf *ret_token) MUST_USE;
+[[nodiscard]] int s3_read_page(struct bytes xml, const char *prefix,
+                               storage_visit_cb *visit, void *arg,
+                               struct buf *ret_token);
 
 #endif

@@ -35,11 +35,11 @@ struct s3_exchange {
 };
 
 /* `s3` is zeroed, and must be closed in either case. */
-int s3_client_open(struct s3_client *s3, const char *location,
-                   uint32_t timeout_ms, struct buf *error) MUST_USE;
+[[nodiscard]] int s3_client_open(struct s3_client *s3, const char *location,
+                                 uint32_t timeout_ms, struct buf *error);
 void s3_client_close(struct s3_client *s3);
 
-int s3_client_perform(struct s3_exchange *exchange) MUST_USE;
+[[nodiscard]] int s3_client_perform(struct s3_exchange *exchange);
 
 #endif
 

@@ -4,7 +4,6 @@
 #ifndef QUORATE_BACKUP_S3_PROFILE_H
 #define QUORATE_BACKUP_S3_PROFILE_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 
 enum { S3_FILES = 2 }; /* `credentials`, then `config` */
@@ -17,7 +16,8 @@ struct s3_profile {
 };
 
 /* ERR_REFUSED, with a sentence. It must be closed in either case. */
-int s3_profile_open(struct s3_profile *profile, struct buf *error) MUST_USE;
+[[nodiscard]] int s3_profile_open(struct s3_profile *profile,
+                                  struct buf *error);
 void s3_profile_close(struct s3_profile *profile);
 
 /* Returns whether a variable names a profile that neither file has. */
@@ -31,9 +31,9 @@ struct bytes s3_profile_get(const struct s3_profile *profile,
 
 /* Finds the endpoint of "s3" or "sts", whose own variable is `variable`. Empty:
  * Amazon's. ERR_REFUSED, with a sentence. */
-int s3_profile_endpoint(const struct s3_profile *profile, const char *service,
-                        const char *variable, struct bytes *ret_url,
-                        struct buf *error) MUST_USE;
+[[nodiscard]] int s3_profile_endpoint(const struct s3_profile *profile,
+                                      const char *service, const char *variable,
+                                      struct bytes *ret_url, struct buf *error);
 
 /* Finds a key in the section [KIND NAME], indented below the line `GROUP =`
  * unless `group` is "". With `key` NULL it returns the section's header. */

@@ -8,7 +8,6 @@
 #ifndef QUORATE_BACKUP_STORAGE_H
 #define QUORATE_BACKUP_STORAGE_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
 
@@ -35,13 +34,14 @@ struct storage {
 
 /* `url`: a path, file:///PATH or s3://BUCKET/PREFIX; else ERR_BADARG.
  * `timeout_ms`: how long a request may make no progress. */
-int storage_open(const char *url, uint32_t timeout_ms, struct buf *error,
-                 struct storage **ret_storage) MUST_USE;
+[[nodiscard]] int storage_open(const char *url, uint32_t timeout_ms,
+                               struct buf *error, struct storage **ret_storage);
 
 /* Private to backup/. */
-int storage_open_directory(const char *path, struct buf *error,
-                           struct storage **ret_storage) MUST_USE;
-int storage_open_s3(const char *location, uint32_t timeout_ms,
-                    struct buf *error, struct storage **ret_storage) MUST_USE;
+[[nodiscard]] int storage_open_directory(const char *path, struct buf *error,
+                                         struct storage **ret_storage);
+[[nodiscard]] int storage_open_s3(const char *location, uint32_t timeout_ms,
+                                  struct buf *error,
+                                  struct storage **ret_storage);
 
 #endif

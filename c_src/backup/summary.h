@@ -72,7 +72,7 @@ struct backup_summary {
 void summary_encode(struct buf *out, const struct backup_summary *summary);
 
 /* Sets all fields but the names. ERR_CORRUPT. */
-int summary_decode(struct bytes bytes,
-                   struct backup_summary *ret_summary) MUST_USE;
+[[nodiscard]] int summary_decode(struct bytes bytes,
+                                 struct backup_summary *ret_summary);
 
 #endif

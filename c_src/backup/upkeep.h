@@ -24,8 +24,8 @@ struct verification {
 /* Reads all backups, erasures and marks, or only the backup with this name, and
  * checks the digest of each state. Damage is in the results, and is no error.
  */
-int upkeep_verify(struct repository *repository, const char *name,
-                  struct verification *verification) MUST_USE;
+[[nodiscard]] int upkeep_verify(struct repository *repository, const char *name,
+                                struct verification *verification);
 
 enum {
     UPKEEP_SERIES_MIN = 2,
@@ -41,8 +41,8 @@ struct pruning {
 
 /* Deletes the series before the newest `keep` that have a complete backup, and
  * full backups that began a day ago and never finished. */
-int upkeep_prune(struct repository *repository, uint32_t keep,
-                 struct pruning *ret_pruning) MUST_USE;
+[[nodiscard]] int upkeep_prune(struct repository *repository, uint32_t keep,
+                               struct pruning *ret_pruning);
 
 /* Returns whether an object belongs to a backup without a summary. */
 bool upkeep_is_unfinished(const struct repository *repository,

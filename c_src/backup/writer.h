@@ -44,8 +44,8 @@ void backup_writer_init(struct backup_writer *writer,
 
 /* Makes it an incremental backup, before anything is added. After an error it
  * is a full backup still. */
-int backup_writer_follow(struct backup_writer *writer,
-                         const struct backup_summary *base) MUST_USE;
+[[nodiscard]] int backup_writer_follow(struct backup_writer *writer,
+                                       const struct backup_summary *base);
 
 /* Deletes the objects of a backup that was not committed, if possible. */
 void backup_writer_close(struct backup_writer *writer);
@@ -55,12 +55,13 @@ void backup_writer_keep_part(struct backup_writer *writer, size_t index);
 
 /* Begins the range of a part of the base, if there is a base. After ERR_CORRUPT
  * the caller may continue, and add all states of the range. */
-int backup_writer_enter_part(struct backup_writer *writer,
-                             size_t index) MUST_USE;
+[[nodiscard]] int backup_writer_enter_part(struct backup_writer *writer,
+                                           size_t index);
 
 /* Notes that exactly the sandboxes up to this id were added. It writes a part
  * if that is large enough, or the range ends. */
-int backup_writer_reach(struct backup_writer *writer, struct bytes id) MUST_USE;
+[[nodiscard]] int backup_writer_reach(struct backup_writer *writer,
+                                      struct bytes id);
 
 /* Finds the entry of a record in the base; zeros if there is none. */
 bool backup_writer_previous(struct backup_writer *writer, struct bytes record,
@@ -68,16 +69,16 @@ bool backup_writer_previous(struct backup_writer *writer, struct bytes record,
 
 /* Adds a valid record with its state, which is empty if there is none. `entry`
  * has only the record, the version and the stamp. */
-int backup_writer_add(struct backup_writer *writer,
-                      const struct manifest_entry *entry,
-                      struct bytes state) MUST_USE;
+[[nodiscard]] int backup_writer_add(struct backup_writer *writer,
+                                    const struct manifest_entry *entry,
+                                    struct bytes state);
 
 /* Adds an entry whose state is in the base, or is unreadable. */
-int backup_writer_add_entry(struct backup_writer *writer,
-                            const struct manifest_entry *entry) MUST_USE;
+[[nodiscard]] int backup_writer_add_entry(struct backup_writer *writer,
+                                          const struct manifest_entry *entry);
 
 /* Writes the last pack and the manifest, checks that the repository lists them,
  * and writes the summary. */
-int backup_writer_commit(struct backup_writer *writer) MUST_USE;
+[[nodiscard]] int backup_writer_commit(struct backup_writer *writer);
 
 #endif

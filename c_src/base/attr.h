@@ -1,10 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Compiler attributes used by every header. */
+ * Attributes that C23 lacks. */
 #ifndef QUORATE_BASE_ATTR_H
 #define QUORATE_BASE_ATTR_H
-
-/* The result must be used; ignoring it needs a `(void)` and a reason. */
-#define MUST_USE __attribute__((warn_unused_result))
 
 /* printf-like arguments are checked against the format. */
 #define PRINTF_LIKE(format_index, first_index) \

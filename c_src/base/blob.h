@@ -5,7 +5,6 @@
 #ifndef QUORATE_BASE_BLOB_H
 #define QUORATE_BASE_BLOB_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
 
@@ -13,10 +12,10 @@ struct blob;
 
 /* Makes a blob of the bytes of `buf`, which is empty then, with one reference.
  * NULL: no memory, and `buf` is unchanged. The buffer must have no error. */
-struct blob *blob_take(struct buf *buf) MUST_USE;
+[[nodiscard]] struct blob *blob_take(struct buf *buf);
 
 /* As blob_take(), with a copy of the bytes. */
-struct blob *blob_copy(struct bytes bytes) MUST_USE;
+[[nodiscard]] struct blob *blob_copy(struct bytes bytes);
 
 /* Adds a reference. */
 struct blob *blob_hold(struct blob *blob);

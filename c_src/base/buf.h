@@ -35,7 +35,7 @@ void buf_clear(struct buf *buf);
 
 /* Reserves room for `size` more bytes and returns its address, or NULL with the
  * error set. The bytes count after buf_commit(). */
-uint8_t *buf_reserve(struct buf *buf, size_t size) MUST_USE;
+[[nodiscard]] uint8_t *buf_reserve(struct buf *buf, size_t size);
 
 /* Counts `size` bytes that were written at buf_reserve()'s pointer. */
 void buf_commit(struct buf *buf, size_t size);

@@ -4,8 +4,6 @@
 #ifndef QUORATE_BASE_BYTES_H
 #define QUORATE_BASE_BYTES_H
 
-#include "base/attr.h"
-
 #include <stddef.h>
 #include <stdint.h>
 #include <string.h>
@@ -79,20 +77,20 @@ static inline size_t cursor_left(const struct cursor *cursor)
 
 /* Each reads one big-endian number: 0, or ERR_TRUNCATED with the cursor and
  * the out-parameter untouched. */
-int cursor_u8(struct cursor *cursor, uint8_t *ret_value) MUST_USE;
-int cursor_u16(struct cursor *cursor, uint16_t *ret_value) MUST_USE;
-int cursor_u32(struct cursor *cursor, uint32_t *ret_value) MUST_USE;
-int cursor_u64(struct cursor *cursor, uint64_t *ret_value) MUST_USE;
+[[nodiscard]] int cursor_u8(struct cursor *cursor, uint8_t *ret_value);
+[[nodiscard]] int cursor_u16(struct cursor *cursor, uint16_t *ret_value);
+[[nodiscard]] int cursor_u32(struct cursor *cursor, uint32_t *ret_value);
+[[nodiscard]] int cursor_u64(struct cursor *cursor, uint64_t *ret_value);
 
 /* The next `size` bytes, borrowed from what the cursor reads. */
-int cursor_take(struct cursor *cursor, size_t size,
-                struct bytes *ret_bytes) MUST_USE;
+[[nodiscard]] int cursor_take(struct cursor *cursor, size_t size,
+                              struct bytes *ret_bytes);
 
 /* A 32-bit length, then that many bytes, borrowed. */
-int cursor_block(struct cursor *cursor, struct bytes *ret_bytes) MUST_USE;
+[[nodiscard]] int cursor_block(struct cursor *cursor, struct bytes *ret_bytes);
 
 /* Returns 0 if all bytes were read, else ERR_MALFORMED: decoders must end
  * exactly at the end. */
-int cursor_end(const struct cursor *cursor) MUST_USE;
+[[nodiscard]] int cursor_end(const struct cursor *cursor);
 
 #endif

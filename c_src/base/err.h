@@ -5,8 +5,6 @@
 #ifndef QUORATE_BASE_ERR_H
 #define QUORATE_BASE_ERR_H
 
-#include "base/attr.h"
-
 /* name, atom as seen by Erlang callers, sentence for people */
 #define ERR_LIST(X)                                                           \
     X(NOMEM, "nomem", "out of memory")                                        \

@@ -4,8 +4,6 @@
 #ifndef QUORATE_BASE_HEAP_H
 #define QUORATE_BASE_HEAP_H
 
-#include "base/attr.h"
-
 #include <stddef.h>
 #include <stdint.h>
 
@@ -26,7 +24,7 @@ void heap_init(struct heap *heap, size_t count_max);
 void heap_close(struct heap *heap); /* NULL is allowed; nodes are untouched */
 
 /* Adds a node that is in no heap. ERR_LIMIT, ERR_NOMEM. */
-int heap_put(struct heap *heap, struct heap_node *node) MUST_USE;
+[[nodiscard]] int heap_put(struct heap *heap, struct heap_node *node);
 
 /* Removes a node. Does nothing if it is in no heap. */
 void heap_remove(struct heap *heap, struct heap_node *node);

@@ -9,7 +9,6 @@
 #ifndef QUORATE_BASE_MAP_H
 #define QUORATE_BASE_MAP_H
 
-#include "base/attr.h"
 #include "base/bytes.h"
 
 #include <stddef.h>
@@ -43,7 +42,7 @@ void map_init(struct map *map, size_t count_max, uint64_t seed);
 
 /* Reserves room for `count` entries in all, so that adding them moves nothing.
  * ERR_LIMIT: above the maximum; ERR_NOMEM. */
-int map_reserve(struct map *map, size_t count) MUST_USE;
+[[nodiscard]] int map_reserve(struct map *map, size_t count);
 
 /* Replaces a table that is mostly empty by a smaller table, in one step. */
 void map_shrink(struct map *map);
@@ -56,7 +55,7 @@ void *map_get(const struct map *map, struct bytes key);
 
 /* Stores or replaces. `value` must not be NULL. ERR_LIMIT if the map is full,
  * ERR_NOMEM; the map is unchanged then. */
-int map_put(struct map *map, struct bytes key, void *value) MUST_USE;
+[[nodiscard]] int map_put(struct map *map, struct bytes key, void *value);
 
 /* Removes and returns the value, or NULL. */
 void *map_remove(struct map *map, struct bytes key);

@@ -5,7 +5,6 @@
 #ifndef QUORATE_BASE_SMALLEST_H
 #define QUORATE_BASE_SMALLEST_H
 
-#include "base/attr.h"
 #include "base/bytes.h"
 
 #include <stddef.h>
@@ -22,7 +21,7 @@ struct smallest {
 };
 
 /* Keeps the `count_max` smallest entries. ERR_NOMEM. */
-int smallest_init(struct smallest *smallest, size_t count_max) MUST_USE;
+[[nodiscard]] int smallest_init(struct smallest *smallest, size_t count_max);
 void smallest_close(struct smallest *smallest);
 
 /* Adds an entry if it is small enough, and drops the greatest one if there are

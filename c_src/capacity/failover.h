@@ -9,7 +9,6 @@
 #ifndef QUORATE_CAPACITY_FAILOVER_H
 #define QUORATE_CAPACITY_FAILOVER_H
 
-#include "base/attr.h"
 #include "registry/registry.h"
 
 enum {
@@ -51,8 +50,9 @@ struct failover;
 /* Begins an analysis. `zone_key` is the label that names a worker's zone. The
  * analysis must be freed before the registry or one of its workers is.
  * ERR_NOMEM. */
-int failover_new(const struct registry *registry, struct bytes zone_key,
-                 uint64_t seed, struct failover **ret_failover) MUST_USE;
+[[nodiscard]] int failover_new(const struct registry *registry,
+                               struct bytes zone_key, uint64_t seed,
+                               struct failover **ret_failover);
 void failover_free(struct failover *failover); /* NULL is allowed */
 
 /* Does the next step: 2,048 sandboxes, or the same amount of packing.

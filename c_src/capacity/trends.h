@@ -9,7 +9,6 @@
 #ifndef QUORATE_CAPACITY_TRENDS_H
 #define QUORATE_CAPACITY_TRENDS_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "cluster/health_message.h"
 
@@ -71,6 +70,6 @@ void trends_put_time(struct buf *text, uint64_t time_s);
  * hour, with its number and the maxima. trends_parse() returns ERR_MALFORMED
  * for other text, and leaves no data then. */
 void trends_print(struct buf *text, const struct trends *trends);
-int trends_parse(struct trends *trends, struct bytes text) MUST_USE;
+[[nodiscard]] int trends_parse(struct trends *trends, struct bytes text);
 
 #endif

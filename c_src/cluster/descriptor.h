@@ -24,7 +24,6 @@
 #ifndef QUORATE_CLUSTER_DESCRIPTOR_H
 #define QUORATE_CLUSTER_DESCRIPTOR_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "cluster/directory.h"
@@ -57,7 +56,7 @@ void descriptor_print(struct buf *text, const struct descriptor *descriptor);
 
 /* Parses a descriptor. 0, or ERR_UNSUPPORTED (another version), ERR_MALFORMED
  * with an untouched result. */
-int descriptor_parse(struct bytes text,
-                     struct descriptor *ret_descriptor) MUST_USE;
+[[nodiscard]] int descriptor_parse(struct bytes text,
+                                   struct descriptor *ret_descriptor);
 
 #endif

@@ -4,7 +4,6 @@
 #ifndef QUORATE_CLUSTER_DIRECTORY_H
 #define QUORATE_CLUSTER_DIRECTORY_H
 
-#include "base/attr.h"
 #include "base/bytes.h"
 
 #include <stdint.h>
@@ -30,9 +29,9 @@ struct directory {
 
 /* Makes an entry of these parts: 0, or ERR_LIMIT (too long), ERR_BADARG (no id,
  * no name, or a blank or control character). */
-int directory_entry_init(struct directory_entry *entry, uint64_t id,
-                         uint64_t instance, struct bytes name,
-                         struct bytes address) MUST_USE;
+[[nodiscard]] int directory_entry_init(struct directory_entry *entry,
+                                       uint64_t id, uint64_t instance,
+                                       struct bytes name, struct bytes address);
 
 /* NULL if there is none. */
 const struct directory_entry *directory_find(const struct directory *directory,
@@ -42,8 +41,8 @@ directory_find_name(const struct directory *directory, struct bytes name);
 
 /* Adds an entry, or replaces the one with the same id. ERR_EXISTS: another id
  * has the name; ERR_LIMIT: it is full. */
-int directory_put(struct directory *directory,
-                  const struct directory_entry *entry) MUST_USE;
+[[nodiscard]] int directory_put(struct directory *directory,
+                                const struct directory_entry *entry);
 
 /* Gives a lost member another name, since a new one has come under the old one.
  * Nobody dials such a name. */

@@ -15,7 +15,6 @@
 #ifndef QUORATE_CLUSTER_HEALTH_MESSAGE_H
 #define QUORATE_CLUSTER_HEALTH_MESSAGE_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
 
@@ -69,7 +68,7 @@ void health_message_encode(struct buf *buf,
 
 /* Texts are borrowed from `bytes`. ERR_UNSUPPORTED: unknown format;
  * ERR_MALFORMED. */
-int health_message_decode(struct bytes bytes,
-                          struct health_message *ret_message) MUST_USE;
+[[nodiscard]] int health_message_decode(struct bytes bytes,
+                                        struct health_message *ret_message);
 
 #endif

@@ -7,7 +7,6 @@
 #ifndef QUORATE_CLUSTER_LOCATION_H
 #define QUORATE_CLUSTER_LOCATION_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "consensus/spread.h"
@@ -34,6 +33,7 @@ uint64_t location_domain_of(struct bytes name);
 void location_encode(struct buf *buf, const struct location *location);
 
 /* 0, ERR_MALFORMED. */
-int location_decode(struct bytes bytes, struct location *ret_location) MUST_USE;
+[[nodiscard]] int location_decode(struct bytes bytes,
+                                  struct location *ret_location);
 
 #endif

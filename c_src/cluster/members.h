@@ -10,7 +10,6 @@
 #ifndef QUORATE_CLUSTER_MEMBERS_H
 #define QUORATE_CLUSTER_MEMBERS_H
 
-#include "base/attr.h"
 #include "base/bytes.h"
 #include "cluster/directory.h"
 #include "cluster/location.h"
@@ -149,8 +148,9 @@ void members_close(struct members *members); /* NULL is allowed */
 /* Adds a member, which is down at first, with a copy of its entry. ERR_EXISTS
  * (the id or the name), ERR_LIMIT (too many), ERR_NOMEM. `ret_member` may be
  * NULL; the member lives until members_remove() or members_close(). */
-int members_add(struct members *members, const struct directory_entry *entry,
-                struct member **ret_member) MUST_USE;
+[[nodiscard]] int members_add(struct members *members,
+                              const struct directory_entry *entry,
+                              struct member **ret_member);
 void members_remove(struct members *members, struct member *member);
 
 /* Returns the node of an embedded member that has its default name, which is

@@ -28,7 +28,6 @@
 #ifndef QUORATE_CLUSTER_REACH_H
 #define QUORATE_CLUSTER_REACH_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "cluster/reach_report.h"
@@ -145,8 +144,9 @@ void reach_init(struct reach *reach, const struct reach_config *config);
 
 /* 0; ERR_MALFORMED, ERR_UNSUPPORTED: the probe cannot be read, ERR_LIMIT: more
  * than REACH_MAX members. Nothing has changed then. */
-int reach_step(struct reach *reach, const struct reach_event *event,
-               struct reach_effects *ret_effects) MUST_USE;
+[[nodiscard]] int reach_step(struct reach *reach,
+                             const struct reach_event *event,
+                             struct reach_effects *ret_effects);
 
 /* Appends the message for one member. */
 void reach_put_probe(const struct reach *reach, uint64_t to, uint64_t now_ms,

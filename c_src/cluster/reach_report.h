@@ -11,7 +11,6 @@
 #ifndef QUORATE_CLUSTER_REACH_REPORT_H
 #define QUORATE_CLUSTER_REACH_REPORT_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "cluster/directory.h"
@@ -48,7 +47,7 @@ void reach_report_encode(struct buf *out, const struct reach_report *probe);
 /* Decodes a message: 0; ERR_UNSUPPORTED: another version; ERR_MALFORMED. After
  * an error the result is untouched. In a valid message no id is 0 or repeated,
  * entry 0 has a row, and every bit has an entry. */
-int reach_report_decode(struct bytes bytes,
-                        struct reach_report *ret_probe) MUST_USE;
+[[nodiscard]] int reach_report_decode(struct bytes bytes,
+                                      struct reach_report *ret_probe);
 
 #endif

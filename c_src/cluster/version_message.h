@@ -9,7 +9,6 @@
 #ifndef QUORATE_CLUSTER_VERSION_MESSAGE_H
 #define QUORATE_CLUSTER_VERSION_MESSAGE_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
 
@@ -34,7 +33,7 @@ void version_message_encode(struct buf *buf,
                             const struct version_message *message);
 
 /* Decodes a message. 0, ERR_MALFORMED. */
-int version_message_decode(struct bytes bytes,
-                           struct version_message *ret_message) MUST_USE;
+[[nodiscard]] int version_message_decode(struct bytes bytes,
+                                         struct version_message *ret_message);
 
 #endif

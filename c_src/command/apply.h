@@ -8,7 +8,6 @@
 #ifndef QUORATE_COMMAND_APPLY_H
 #define QUORATE_COMMAND_APPLY_H
 
-#include "base/attr.h"
 #include "command/command.h"
 #include "registry/evicted.h"
 #include "registry/locks.h"
@@ -68,7 +67,7 @@ static inline bool apply_has_version(const struct apply *apply,
 
 /* The function for each command: apply_attach(), ... */
 #define APPLY_FUNCTION(name, number, since, function, ...) \
-    int apply_##function(struct apply *apply) MUST_USE;
+    [[nodiscard]] int apply_##function(struct apply *apply);
 COMMAND_TABLE(APPLY_FUNCTION)
 #undef APPLY_FUNCTION
 
@@ -76,7 +75,7 @@ COMMAND_TABLE(APPLY_FUNCTION)
 /* Ends a lease with its sandboxes and names. False: there are too many for one
  * step. The command then ends here, and apply_rest() continues. */
 bool apply_end_lease(struct apply *apply, struct worker *worker);
-int apply_rest(struct apply *apply) MUST_USE;
+[[nodiscard]] int apply_rest(struct apply *apply);
 /* Visits the workers with a lease in an order that is the same on all members,
  * the oldest lease first. `after` is NULL for the first. */
 struct worker *apply_next_leased(const struct registry *registry,
@@ -102,8 +101,9 @@ bool apply_worker_reads(const struct apply *apply, const struct worker *worker,
 
 /* Checks whether a worker accepts a sandbox. 0; ERR_CLOSED: it leaves;
  * ERR_REFUSED: it lacks the release; ERR_NO_CAPACITY. */
-int apply_worker_takes(const struct apply *apply, const struct worker *worker,
-                       const struct sandbox *sandbox) MUST_USE;
+[[nodiscard]] int apply_worker_takes(const struct apply *apply,
+                                     const struct worker *worker,
+                                     const struct sandbox *sandbox);
 
 /* Handles the end of the owner's lease: the sandbox waits for another worker,
  * or is removed if it was about to be stopped. */
@@ -114,23 +114,25 @@ bool apply_amount_fits(uint32_t committed, uint32_t need, uint32_t capacity);
 
 /* command_change.c: checks that the present and the next owner of a sandbox
  * know these options. ERR_UNSUPPORTED. */
-int apply_check_workers(const struct apply *apply,
-                        const struct sandbox *sandbox,
-                        struct bytes options) MUST_USE;
+[[nodiscard]] int apply_check_workers(const struct apply *apply,
+                                      const struct sandbox *sandbox,
+                                      struct bytes options);
 
 /* command_policies.c */
 /* Adds a sandbox under the policy that is enforced for its id. If it can't be
  * isolated, that is ERR_BADARG with an owner. Without an owner it brings a
  * state, so it is added, and its starts fail. */
-int apply_add_sandbox(struct apply *apply, const struct sandbox *values,
-                      struct worker *owner,
-                      struct sandbox **ret_sandbox) MUST_USE;
+[[nodiscard]] int apply_add_sandbox(struct apply *apply,
+                                    const struct sandbox *values,
+                                    struct worker *owner,
+                                    struct sandbox **ret_sandbox);
 /* Makes options whose policy is within the record of the id; none if `options`
  * are such. The caller closes them, also after ERR_BADARG and ERR_NOMEM. */
-int apply_limit_options(const struct apply *apply, struct bytes id,
-                        struct bytes options, struct buf *ret_limited) MUST_USE;
+[[nodiscard]] int apply_limit_options(const struct apply *apply,
+                                      struct bytes id, struct bytes options,
+                                      struct buf *ret_limited);
 /* When the cluster gets version 5. ERR_NOMEM. */
-int apply_record_earlier_policies(struct apply *apply) MUST_USE;
+[[nodiscard]] int apply_record_earlier_policies(struct apply *apply);
 
 /* command_sandboxes.c: removes a record, and frees it. */
 void apply_remove_sandbox(struct apply *apply, struct sandbox *sandbox);
@@ -156,19 +158,20 @@ bool apply_misuses_lock(const struct apply *apply);
 bool apply_knows_options(const struct apply *apply, struct bytes options);
 /* Locks a record that is SLEEPING or FAILED under the entry's epoch, which no
  * holder has. That outwaits a holder in another cluster. ERR_NOMEM. */
-int apply_lock_for_nobody(struct apply *apply,
-                          struct sandbox *sandbox) MUST_USE;
+[[nodiscard]] int apply_lock_for_nobody(struct apply *apply,
+                                        struct sandbox *sandbox);
 /* The same with this option. */
-int apply_take_lock(struct apply *apply, struct sandbox *sandbox,
-                    const struct lock_option *option) MUST_USE;
+[[nodiscard]] int apply_take_lock(struct apply *apply, struct sandbox *sandbox,
+                                  const struct lock_option *option);
 /* Lets a LOCKED record sleep, even an ephemeral one. */
 void apply_end_lock(struct apply *apply, struct sandbox *sandbox);
 /* The same, but not before its restore is complete, and it frees an ephemeral
  * record. ERR_NOMEM. */
-int apply_release_lock(struct apply *apply, struct sandbox *sandbox) MUST_USE;
+[[nodiscard]] int apply_release_lock(struct apply *apply,
+                                     struct sandbox *sandbox);
 /* Fails a LOCKED or SLEEPING record with `state_lost`. ERR_NOMEM. */
-int apply_lose_lock_state(struct apply *apply,
-                          struct sandbox *sandbox) MUST_USE;
+[[nodiscard]] int apply_lose_lock_state(struct apply *apply,
+                                        struct sandbox *sandbox);
 /* Returns whether a record is that of an ephemeral lock which no seal and no
  * move can have left on a member's disk. */
 bool apply_never_stored(const struct apply *apply,
@@ -179,21 +182,24 @@ void apply_retry_lock(struct apply *apply, struct sandbox *sandbox);
 /* command_lock_restores.c. After an error, half of the command is done. */
 /* Takes a lock of a merge's source: one whose record was just added, and one
  * whose id is a lock here too. `copy` has its state, if it has one. */
-int apply_settle_new_lock(struct apply *apply, struct sandbox *sandbox,
-                          struct copy *copy) MUST_USE;
-int apply_settle_same_lock(struct apply *apply, struct sandbox *sandbox,
-                           const struct merge_sandbox *received,
-                           struct copy *copy) MUST_USE;
+[[nodiscard]] int apply_settle_new_lock(struct apply *apply,
+                                        struct sandbox *sandbox,
+                                        struct copy *copy);
+[[nodiscard]] int apply_settle_same_lock(struct apply *apply,
+                                         struct sandbox *sandbox,
+                                         const struct merge_sandbox *received,
+                                         struct copy *copy);
 /* Locks all held locks for nobody. A merge or a final backup that is given up
  * has sealed their states, so their holders can't write any more. */
-int apply_fence_holders(struct apply *apply) MUST_USE;
+[[nodiscard]] int apply_fence_holders(struct apply *apply);
 /* The parts of RESTORE, RESTORED and RECOVER that are about a lock. */
-int apply_restore_lock(struct apply *apply, struct sandbox *sandbox,
-                       struct copy *copy) MUST_USE;
+[[nodiscard]] int apply_restore_lock(struct apply *apply,
+                                     struct sandbox *sandbox,
+                                     struct copy *copy);
 void apply_restored_lock(struct apply *apply, struct sandbox *sandbox,
                          bool ends_lock);
-int apply_recover_lock(struct apply *apply, struct sandbox *sandbox,
-                       bool is_lost) MUST_USE;
+[[nodiscard]] int apply_recover_lock(struct apply *apply,
+                                     struct sandbox *sandbox, bool is_lost);
 void apply_recover_ephemeral_locks(struct apply *apply);
 
 /* command_troubles.c */
@@ -201,8 +207,8 @@ void apply_recover_ephemeral_locks(struct apply *apply);
 void troubles_start(struct apply *apply, struct sandbox *sandbox);
 /* The child has failed; `is_restart`: its worker has restarted it. ERR_NOMEM.
  */
-int troubles_crash(struct apply *apply, struct sandbox *sandbox,
-                   bool is_restart) MUST_USE;
+[[nodiscard]] int troubles_crash(struct apply *apply, struct sandbox *sandbox,
+                                 bool is_restart);
 void troubles_renewed(struct apply *apply, struct worker *worker);
 /* At the end of a lease: once, then instead of apply_lose_owner(). */
 void troubles_lease_ends(struct apply *apply, struct worker *worker);
@@ -216,7 +222,8 @@ void troubles_retry(struct apply *apply, struct sandbox *sandbox);
 /* command_replica_sets.c */
 /* RECOVER: makes the remaining member the only replica of a state. ERR_NOMEM;
  * ERR_NOT_FOUND: the state is lost. */
-int apply_recover_replica_set(struct apply *apply, struct bytes key) MUST_USE;
+[[nodiscard]] int apply_recover_replica_set(struct apply *apply,
+                                            struct bytes key);
 
 /* command_evict.c */
 /* Returns whether the command's id may have been evicted since `checked`. */
@@ -227,22 +234,23 @@ void apply_put_unsound(struct apply *apply, enum entry_store store,
                        uint32_t number, enum bucket_condition condition);
 
 /* command_evicted_sets.c: the parts of TAKE_OVER and RECOVER. ERR_NOMEM. */
-int apply_recover_evicted(struct apply *apply) MUST_USE;
+[[nodiscard]] int apply_recover_evicted(struct apply *apply);
 
 /* command_kept.c */
 /* Erases the state without an entry of this id. ERR_NOT_FOUND, ERR_NOMEM. */
-int apply_erase_kept(struct apply *apply, struct bytes id) MUST_USE;
+[[nodiscard]] int apply_erase_kept(struct apply *apply, struct bytes id);
 /* Returns whether a sandbox is an adopted state without a specification. */
 bool apply_is_unspecified(const struct apply *apply,
                           const struct sandbox *sandbox);
 /* As apply_add_sandbox(), in place of such a sandbox, whose state it gets. */
-int apply_specify(struct apply *apply, struct sandbox values,
-                  struct worker *owner, struct sandbox **ret_sandbox) MUST_USE;
+[[nodiscard]] int apply_specify(struct apply *apply, struct sandbox values,
+                                struct worker *owner,
+                                struct sandbox **ret_sandbox);
 
 /* command_recover.c: the result's sandbox was evicted during the recovery at
  * `epoch`, and follows it now. ERR_NOMEM. */
-int apply_recover_loaded(struct apply *apply, bool is_lost,
-                         uint64_t epoch) MUST_USE;
+[[nodiscard]] int apply_recover_loaded(struct apply *apply, bool is_lost,
+                                       uint64_t epoch);
 
 /* command_names.c */
 void apply_remove_name(struct apply *apply, struct registered_name *name);
@@ -250,7 +258,8 @@ void apply_remove_name(struct apply *apply, struct registered_name *name);
 /* command_repeat.c: returns whether the command was applied before, by its
  * request id, and sets the result. Otherwise `*ret_session` is the session that
  * will store the outcome, or NULL. */
-bool apply_recall(struct apply *apply, struct session **ret_session) MUST_USE;
+[[nodiscard]] bool apply_recall(struct apply *apply,
+                                struct session **ret_session);
 
 /* Stores the outcome in the session, where apply_recall() has reserved room.
  * The command may have ended the session. */
@@ -260,7 +269,7 @@ void apply_remember(const struct apply *apply);
 /* Cancels a restore because the sandbox or its copy is removed. */
 void apply_forget_restore(struct apply *apply, struct sandbox *sandbox);
 /* RECOVER: removes copies whose states are lost. ERR_NOMEM. */
-int apply_recover_copies(struct apply *apply) MUST_USE;
+[[nodiscard]] int apply_recover_copies(struct apply *apply);
 
 /* Removes a copy, and has its state deleted. */
 void apply_drop_copy(struct apply *apply, struct copy *copy);
@@ -273,7 +282,7 @@ uint64_t apply_next_copy(const struct apply *apply);
 bool apply_is_allowed(const struct apply *apply);
 
 /* Makes all later epochs greater than `past`. ERR_LIMIT. */
-int apply_raise_epochs(struct apply *apply, uint64_t past) MUST_USE;
+[[nodiscard]] int apply_raise_epochs(struct apply *apply, uint64_t past);
 
 /* command_backups.c: returns whether a final backup or a restore allows the
  * command. `only_ends`: its effect is ENDS. */
@@ -283,24 +292,28 @@ bool apply_backups_allow(const struct apply *apply, bool only_ends);
  * with the command's replicas; and gives the sandbox the status in its record.
  */
 struct backup_record;
-int apply_import_copy(struct apply *apply,
-                      const struct backup_record *record) MUST_USE;
-int apply_import_sandbox(struct apply *apply,
-                         const struct backup_record *record,
-                         uint64_t created_epoch, uint64_t replica_set) MUST_USE;
-int apply_release_imported(struct apply *apply, struct sandbox *sandbox,
-                           const struct backup_record *record) MUST_USE;
+[[nodiscard]] int apply_import_copy(struct apply *apply,
+                                    const struct backup_record *record);
+[[nodiscard]] int apply_import_sandbox(struct apply *apply,
+                                       const struct backup_record *record,
+                                       uint64_t created_epoch,
+                                       uint64_t replica_set);
+[[nodiscard]] int apply_release_imported(struct apply *apply,
+                                         struct sandbox *sandbox,
+                                         const struct backup_record *record);
 
 /* command_releases.c */
 /* Returns whether a sandbox that has exited normally is kept for a rollback;
  * and keeps it. ERR_NOMEM. */
 bool apply_keeps_ended(const struct apply *apply,
                        const struct sandbox *sandbox);
-int apply_keep_ended(struct apply *apply, struct sandbox *sandbox) MUST_USE;
+[[nodiscard]] int apply_keep_ended(struct apply *apply,
+                                   struct sandbox *sandbox);
 /* Checks the option `app` among a sandbox's next options. ERR_BADARG: it would
  * change; ERR_REFUSED: the owner lacks the current release. */
-int apply_check_app(const struct apply *apply, const struct sandbox *sandbox,
-                    struct bytes options) MUST_USE;
+[[nodiscard]] int apply_check_app(const struct apply *apply,
+                                  const struct sandbox *sandbox,
+                                  struct bytes options);
 /* The target of a merge would not learn of deployments. */
 bool apply_releases_allow_merge(const struct apply *apply);
 

@@ -6,7 +6,6 @@
 #ifndef QUORATE_COMMAND_BACKUP_RECORD_H
 #define QUORATE_COMMAND_BACKUP_RECORD_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "registry/conflict_copies.h"
@@ -64,8 +63,8 @@ struct backup_record backup_record_of_copy(const struct copy *copy);
 void backup_record_encode(struct buf *out, const struct backup_record *record);
 
 /* 0, ERR_MALFORMED. Checks the limits of the registry, but not the terms. */
-int backup_record_decode(struct bytes bytes,
-                         struct backup_record *ret_record) MUST_USE;
+[[nodiscard]] int backup_record_decode(struct bytes bytes,
+                                       struct backup_record *ret_record);
 
 /* Returns whether bytes are one raw term that a worker can decode. */
 bool backup_is_term(struct bytes raw, uint64_t seed);

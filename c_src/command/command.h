@@ -14,7 +14,6 @@
 #ifndef QUORATE_COMMAND_COMMAND_H
 #define QUORATE_COMMAND_COMMAND_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "cluster/directory.h"
@@ -135,7 +134,7 @@ const char *command_name(enum command_type type);
 /* Checks the fields that the command's type uses against the limits of
  * registry.h: 0 or ERR_LIMIT. Input from peers is checked before it is encoded,
  * so that one bad request can't spoil a batch. */
-int command_validate(const struct command *command) MUST_USE;
+[[nodiscard]] int command_validate(const struct command *command);
 
 /* Appends a command as a block to a batch. On failure (the batch is full, no
  * memory, invalid command) nothing is appended, and the batch has the error. */
@@ -144,7 +143,8 @@ void command_encode(struct buf *batch, const struct command *command);
 /* Reads the next command of a batch: 0; ERR_NOT_FOUND at the end;
  * ERR_MALFORMED, ERR_TRUNCATED. After an error the batch keeps its position.
  * Checks all limits of registry.h, but not the contents of raw terms. */
-int command_decode(struct cursor *batch, struct command *ret_command) MUST_USE;
+[[nodiscard]] int command_decode(struct cursor *batch,
+                                 struct command *ret_command);
 
 enum command_event_type {
     EVENT_LEASE_GRANTED, /* worker: attached, with a new lease or member */
@@ -348,8 +348,8 @@ bool command_is_epoch_over(const struct command_machine *machine,
  * owner, so a write needs an epoch; ERR_BADARG: it has an enforced isolation
  * policy; ERR_CLOSED: locks are paused after a recovery; ERR_STATE_LOST,
  * ERR_LIMIT, ERR_BUSY. */
-int command_check_lock(const struct command_machine *machine, struct bytes id,
-                       bool is_acquisition) MUST_USE;
+[[nodiscard]] int command_check_lock(const struct command_machine *machine,
+                                     struct bytes id, bool is_acquisition);
 
 /* Returns whether this lock may end now. An ephemeral lock has to stay while a
  * merge, a restore or an adoption counts on its record. */
@@ -372,9 +372,9 @@ void command_machine_move(struct command_machine *to,
  * another worker can be tried under the same id. After ERR_NOMEM the caller
  * must end the member, since members must not diverge. Errors that a peer can
  * cause are in `ret_result->rv`. */
-int command_apply(struct command_machine *machine, uint64_t index,
-                  const struct command *command,
-                  struct command_result *ret_result) MUST_USE;
+[[nodiscard]] int command_apply(struct command_machine *machine, uint64_t index,
+                                const struct command *command,
+                                struct command_result *ret_result);
 
 /* More work than any command has. */
 #define COMMAND_WORK_ALL \
@@ -385,15 +385,17 @@ int command_apply(struct command_machine *machine, uint64_t index,
  * `*work` by their number. ERR_BUSY: there are more. Then this command must be
  * applied again with the same index before any other one, and no snapshot may
  * be taken until it is done. */
-int command_apply_some(struct command_machine *machine, uint64_t index,
-                       const struct command *command, uint32_t *work,
-                       struct command_result *ret_result) MUST_USE;
+[[nodiscard]] int command_apply_some(struct command_machine *machine,
+                                     uint64_t index,
+                                     const struct command *command,
+                                     uint32_t *work,
+                                     struct command_result *ret_result);
 
 /* Returns the stored result of a repeated command, or one with
  * ERR_STALE_REQUEST. False: the command was not applied yet, or has no request
  * id. */
-bool command_recall(struct command_machine *machine,
-                    const struct command *command,
-                    struct command_result *ret_result) MUST_USE;
+[[nodiscard]] bool command_recall(struct command_machine *machine,
+                                  const struct command *command,
+                                  struct command_result *ret_result);
 
 #endif

@@ -13,7 +13,6 @@
 #ifndef QUORATE_COMMAND_COMMAND_SNAPSHOT_H
 #define QUORATE_COMMAND_COMMAND_SNAPSHOT_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "command/command.h"
 
@@ -33,15 +32,15 @@ void command_snapshot_init(struct command_snapshot *snapshot);
 /* Begins a snapshot of the machine's current state; there is only one at a
  * time. Members, sessions and workers are encoded at once, at most 5 MiB.
  * ERR_NOMEM, ERR_LIMIT. */
-int command_snapshot_begin(struct command_snapshot *snapshot,
-                           struct command_machine *machine,
-                           size_t size_max) MUST_USE;
+[[nodiscard]] int command_snapshot_begin(struct command_snapshot *snapshot,
+                                         struct command_machine *machine,
+                                         size_t size_max);
 
 /* Continues until `bytes` has `size` bytes or the end of the snapshot.
  * ERR_NOMEM, ERR_LIMIT, also if the error occurred while a command was applied.
  * After an error, and after the end, there is no snapshot any more. */
-int command_snapshot_make(struct command_snapshot *snapshot,
-                          size_t size) MUST_USE;
+[[nodiscard]] int command_snapshot_make(struct command_snapshot *snapshot,
+                                        size_t size);
 
 /* Drops the snapshot, and frees the bytes. */
 void command_snapshot_close(struct command_snapshot *snapshot);

@@ -40,10 +40,10 @@ void entry_encode(struct buf *out, const struct entry *entry);
 void entry_put(struct buf *items, const struct entry *entry);
 
 /* ERR_CORRUPT. */
-int entry_decode(struct bytes item, struct entry *ret_entry) MUST_USE;
+[[nodiscard]] int entry_decode(struct bytes item, struct entry *ret_entry);
 
 /* Reads the next block of a list. ERR_NOT_FOUND at the end; ERR_CORRUPT. */
-int entry_next(struct cursor *items, struct entry *ret_entry) MUST_USE;
+[[nodiscard]] int entry_next(struct cursor *items, struct entry *ret_entry);
 
 /* Returns whether `a` replaces `b`. */
 static inline bool entry_is_newer(const struct entry *a, const struct entry *b)

@@ -185,8 +185,8 @@ bool entry_message_is(struct bytes bytes);
 /* The items come last, so that more can be appended. */
 void entry_message_encode(struct buf *out, const struct entry_message *message);
 /* Doesn't look into the items. ERR_MALFORMED. */
-int entry_message_decode(struct bytes bytes,
-                         struct entry_message *ret_message) MUST_USE;
+[[nodiscard]] int entry_message_decode(struct bytes bytes,
+                                       struct entry_message *ret_message);
 
 /* The items of one store, in the order of the request. */
 struct entry_page {
@@ -197,8 +197,9 @@ struct entry_page {
 /* Appends the newest item of each id in at most REPLICA_SET_SIZE_MAX answers to
  * a request, as far as all of them are complete. ERR_CORRUPT: an item is
  * damaged, out of order, or was not asked for. */
-int entry_pages_merge(const struct entry_message *request,
-                      const struct entry_page *pages, size_t count,
-                      struct buf *out, bool *ret_has_more) MUST_USE;
+[[nodiscard]] int entry_pages_merge(const struct entry_message *request,
+                                    const struct entry_page *pages,
+                                    size_t count, struct buf *out,
+                                    bool *ret_has_more);
 
 #endif

@@ -10,7 +10,7 @@
 uint64_t evicted_put_records(struct buf *out, const struct evicted *evicted);
 
 /* Reads a record after its kind. ERR_MALFORMED, ERR_NOMEM. */
-int evicted_take_record(struct registry *registry,
-                        struct fields *fields) MUST_USE;
+[[nodiscard]] int evicted_take_record(struct registry *registry,
+                                      struct fields *fields);
 
 #endif

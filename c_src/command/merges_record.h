@@ -4,7 +4,6 @@
 #ifndef QUORATE_COMMAND_MERGES_RECORD_H
 #define QUORATE_COMMAND_MERGES_RECORD_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/fields.h"
 #include "command/command.h"
@@ -13,9 +12,9 @@
 void merges_put_source(struct buf *bytes, const struct merge_source *source);
 
 /* Restores one of these records. ERR_MALFORMED, ERR_LIMIT, ERR_NOMEM. */
-int merges_take_record(struct command_machine *machine,
-                       enum snapshot_record kind,
-                       struct fields *fields) MUST_USE;
+[[nodiscard]] int merges_take_record(struct command_machine *machine,
+                                     enum snapshot_record kind,
+                                     struct fields *fields);
 
 /* Returns whether each source has as many sandboxes as its record says. */
 bool merge_sources_are_whole(const struct merge_sources *sources);

@@ -3,7 +3,6 @@
 #ifndef QUORATE_COMMAND_RELEASES_RECORD_H
 #define QUORATE_COMMAND_RELEASES_RECORD_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "registry/releases.h"
 
@@ -11,8 +10,8 @@
 void releases_encode(struct buf *out, const struct releases *releases);
 
 /* Returns a new table, for mem_free(). ERR_MALFORMED, ERR_NOMEM. */
-int releases_decode(struct bytes bytes,
-                    struct releases **ret_releases) MUST_USE;
+[[nodiscard]] int releases_decode(struct bytes bytes,
+                                  struct releases **ret_releases);
 
 /* Appends a release as a part of an offer. */
 void release_encode(struct buf *out, const char *app,

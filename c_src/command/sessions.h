@@ -19,8 +19,6 @@
 #ifndef QUORATE_COMMAND_SESSIONS_H
 #define QUORATE_COMMAND_SESSIONS_H
 
-#include "base/attr.h"
-
 #include <stdint.h>
 
 enum {
@@ -72,19 +70,19 @@ struct session *sessions_find(struct sessions *sessions,
 /* Opens a session at the index of an entry (not decreasing). 0, also if the
  * member's session has this nonce already. ERR_BUSY: the member's session was
  * opened by this same entry, and a second one would have the same index. */
-int sessions_open(struct sessions *sessions, uint64_t member, uint64_t nonce,
-                  uint64_t index) MUST_USE;
+[[nodiscard]] int sessions_open(struct sessions *sessions, uint64_t member,
+                                uint64_t nonce, uint64_t index);
 
 /* Ends the session of a removed member. */
 void sessions_drop(struct sessions *sessions, uint64_t member);
 
 /* Looks up a number: 0 with its outcome, borrowed until the next change;
  * ERR_NOT_FOUND: not applied yet; ERR_STALE_REQUEST: unknown. */
-int session_look(const struct session *session, uint64_t number,
-                 const struct session_outcome **ret_outcome) MUST_USE;
+[[nodiscard]] int session_look(const struct session *session, uint64_t number,
+                               const struct session_outcome **ret_outcome);
 
 /* Reserves room for the outcome of a new number. ERR_NOMEM. */
-int session_reserve(struct session *session, uint64_t number) MUST_USE;
+[[nodiscard]] int session_reserve(struct session *session, uint64_t number);
 
 /* Stores an outcome, whose room was reserved. */
 void session_remember(struct session *session,

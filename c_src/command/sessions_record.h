@@ -3,7 +3,6 @@
 #ifndef QUORATE_COMMAND_SESSIONS_RECORD_H
 #define QUORATE_COMMAND_SESSIONS_RECORD_H
 
-#include "base/attr.h"
 #include "base/fields.h"
 #include "command/sessions.h"
 
@@ -16,16 +15,17 @@ struct sessions_place {
 
 /* Appends the kind and the fields of the next record. False: all records were
  * written. */
-bool sessions_put_record(const struct sessions *sessions,
-                         struct sessions_place *place,
-                         struct buf *record) MUST_USE;
+[[nodiscard]] bool sessions_put_record(const struct sessions *sessions,
+                                       struct sessions_place *place,
+                                       struct buf *record);
 
 /* Decode the fields of a SNAPSHOT_SESSION, or of a SNAPSHOT_OUTCOMES for the
  * last session. The fields are checked: after success sessions_check() holds,
  * and no epoch is above `epoch_max`. ERR_MALFORMED, ERR_NOMEM. */
-int sessions_take_session(struct sessions *sessions, struct fields *fields,
-                          uint64_t epoch_max) MUST_USE;
-int sessions_take_outcomes(struct sessions *sessions,
-                           struct fields *fields) MUST_USE;
+[[nodiscard]] int sessions_take_session(struct sessions *sessions,
+                                        struct fields *fields,
+                                        uint64_t epoch_max);
+[[nodiscard]] int sessions_take_outcomes(struct sessions *sessions,
+                                         struct fields *fields);
 
 #endif

@@ -9,7 +9,6 @@
 #ifndef QUORATE_COMMAND_SNAPSHOT_EXTRAS_H
 #define QUORATE_COMMAND_SNAPSHOT_EXTRAS_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/fields.h"
 #include "command/command.h"
@@ -39,8 +38,9 @@ void extras_put(const struct command_machine *machine, struct buf *bytes,
 
 /* Reads `bytes` to their end. ERR_MALFORMED, ERR_NOMEM; ERR_UNSUPPORTED: an
  * unknown tag. */
-int extras_take(struct command_machine *machine, struct bytes bytes,
-                const struct extra *table, void *item) MUST_USE;
+[[nodiscard]] int extras_take(struct command_machine *machine,
+                              struct bytes bytes, const struct extra *table,
+                              void *item);
 
 /* Also stored in PostgreSQL (node/postgres/carryover.c). */
 extern const struct field backups_result_fields[];

@@ -7,7 +7,6 @@
 #ifndef QUORATE_COMMAND_SNAPSHOT_LOAD_H
 #define QUORATE_COMMAND_SNAPSHOT_LOAD_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "command/cluster_tables.h"
 
@@ -36,11 +35,12 @@ void snapshot_load_begin(struct snapshot_load *load,
 
 /* Reads the next bytes. ERR_MALFORMED; ERR_UNSUPPORTED: a later version;
  * ERR_NOMEM. After an error only closing is allowed. */
-int snapshot_load_feed(struct snapshot_load *load, struct bytes bytes) MUST_USE;
+[[nodiscard]] int snapshot_load_feed(struct snapshot_load *load,
+                                     struct bytes bytes);
 
 /* Ends the restoration after the last bytes. ERR_TRUNCATED, ERR_MALFORMED,
  * ERR_NOMEM. */
-int snapshot_load_finish(struct snapshot_load *load) MUST_USE;
+[[nodiscard]] int snapshot_load_finish(struct snapshot_load *load);
 
 /* Frees all but the machine. */
 void snapshot_load_close(struct snapshot_load *load);

@@ -3,13 +3,12 @@
 #ifndef QUORATE_COMMAND_SNAPSHOT_LOAD_COPIES_H
 #define QUORATE_COMMAND_SNAPSHOT_LOAD_COPIES_H
 
-#include "base/attr.h"
 #include "base/fields.h"
 #include "command/snapshot_load.h"
 
 /* Adds the copy of a record. ERR_MALFORMED, ERR_LIMIT, ERR_NOMEM. */
-int snapshot_load_add_copy(struct snapshot_load *load,
-                           struct fields *fields) MUST_USE;
+[[nodiscard]] int snapshot_load_add_copy(struct snapshot_load *load,
+                                         struct fields *fields);
 
 /* Checks that all copies were there, that each restarting sandbox has exactly
  * one copy for it, and that there are no others. */

@@ -3,7 +3,6 @@
 #ifndef QUORATE_COMMAND_SNAPSHOT_LOAD_REPLICAS_H
 #define QUORATE_COMMAND_SNAPSHOT_LOAD_REPLICAS_H
 
-#include "base/attr.h"
 #include "base/fields.h"
 #include "registry/registry.h"
 
@@ -20,7 +19,7 @@ void take_replica_set(struct fields *fields, uint64_t created_epoch,
                       uint64_t last_epoch, struct loaded_set *ret_set);
 
 /* Adds the next replica set to a restored state. ERR_NOMEM. */
-int load_next_set(struct registry *registry, struct bytes key,
-                  const struct loaded_set *replica_set) MUST_USE;
+[[nodiscard]] int load_next_set(struct registry *registry, struct bytes key,
+                                const struct loaded_set *replica_set);
 
 #endif

@@ -13,7 +13,6 @@
 #ifndef QUORATE_CONSENSUS_MEMBERSHIP_H
 #define QUORATE_CONSENSUS_MEMBERSHIP_H
 
-#include "base/attr.h"
 #include "base/bytes.h"
 
 #include <stddef.h>
@@ -75,15 +74,15 @@ struct membership_change {
 
 /* Checks that there are voters, that ids are not zero and unique in their list,
  * and that no learner is a voter. 0 or ERR_MALFORMED. */
-int membership_check(const struct membership *membership) MUST_USE;
+[[nodiscard]] int membership_check(const struct membership *membership);
 
 /* Encodes a valid membership in at most MEMBERSHIP_SIZE_MAX bytes, and returns
  * their number. */
 size_t membership_encode(const struct membership *membership, uint8_t *bytes);
 
 /* Decodes a membership. 0, or ERR_MALFORMED with an untouched result. */
-int membership_decode(struct bytes bytes,
-                      struct membership *ret_membership) MUST_USE;
+[[nodiscard]] int membership_decode(struct bytes bytes,
+                                    struct membership *ret_membership);
 
 /* Returns the roles of a member, as bits of enum membership_role. */
 uint32_t membership_roles(const struct membership *membership, uint64_t id);

@@ -19,7 +19,6 @@
 #ifndef QUORATE_DIST_CHUNKS_H
 #define QUORATE_DIST_CHUNKS_H
 
-#include "base/attr.h"
 #include "base/blob.h"
 #include "base/buf.h"
 #include "base/bytes.h"
@@ -71,22 +70,22 @@ struct chunks_message {
  * one that is not acknowledged yet is left out: on a slow link the two would
  * only delay each other. ERR_LIMIT: the message is too long; ERR_BUSY: too many
  * bytes or streams are unfinished; ERR_NOMEM. */
-int chunks_send(struct chunks *chunks, struct inbox *inbox,
-                const struct chunks_message *message, uint64_t now_ms,
-                struct buf *out) MUST_USE;
+[[nodiscard]] int chunks_send(struct chunks *chunks, struct inbox *inbox,
+                              const struct chunks_message *message,
+                              uint64_t now_ms, struct buf *out);
 
 /* Handles the body of a `part`, and acknowledges it. After the last part of a
  * message `*ret_message` is the whole, validated message, which the caller
  * releases; else NULL. ERR_MALFORMED, ERR_LIMIT, ERR_TRUNCATED: the sender is
  * at fault; ERR_NOMEM. */
-int chunks_receive(struct chunks *chunks, struct inbox *inbox,
-                   struct bytes body, struct buf *out,
-                   struct blob **ret_message) MUST_USE;
+[[nodiscard]] int chunks_receive(struct chunks *chunks, struct inbox *inbox,
+                                 struct bytes body, struct buf *out,
+                                 struct blob **ret_message);
 
 /* Handles the body of a `part_ack`, and sends as much as the window then
  * allows. ERR_MALFORMED: the sender is at fault. */
-int chunks_acknowledge(struct chunks *chunks, struct inbox *inbox,
-                       struct bytes body, uint64_t now_ms,
-                       struct buf *out) MUST_USE;
+[[nodiscard]] int chunks_acknowledge(struct chunks *chunks, struct inbox *inbox,
+                                     struct bytes body, uint64_t now_ms,
+                                     struct buf *out);
 
 #endif

@@ -15,7 +15,6 @@
 #ifndef QUORATE_DIST_CONTROL_H
 #define QUORATE_DIST_CONTROL_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
 
@@ -100,23 +99,25 @@ struct control {
  * ERR_MALFORMED, ERR_LIMIT (in the control tuple), ERR_UNSUPPORTED (not in the
  * flags) with a static text in `*ret_cause`; `*ret_control` is undefined
  * then. */
-int control_decode(struct bytes frame, uint64_t flags,
-                   struct control *ret_control,
-                   const char **ret_cause) MUST_USE;
+[[nodiscard]] int control_decode(struct bytes frame, uint64_t flags,
+                                 struct control *ret_control,
+                                 const char **ret_cause);
 
 /* As control_decode(), for the beginning of a frame that is too long to be
  * kept. */
-int control_decode_beginning(struct bytes beginning, uint64_t flags,
-                             struct control *ret_control,
-                             const char **ret_cause) MUST_USE;
+[[nodiscard]] int control_decode_beginning(struct bytes beginning,
+                                           uint64_t flags,
+                                           struct control *ret_control,
+                                           const char **ret_cause);
 
 struct control_scan; /* dist/control_scan.h */
 
 /* As control_decode(), for a frame that a scan has validated: decodes only the
  * control tuple. */
-int control_decode_scanned(struct bytes frame, const struct control_scan *scan,
-                           struct control *ret_control,
-                           const char **ret_cause) MUST_USE;
+[[nodiscard]] int control_decode_scanned(struct bytes frame,
+                                         const struct control_scan *scan,
+                                         struct control *ret_control,
+                                         const char **ret_cause);
 
 /* Returns whether a peer with these agreed flags understands an operation of
  * either list above. */

@@ -3,7 +3,6 @@
 #ifndef QUORATE_DIST_CONTROL_FORM_H
 #define QUORATE_DIST_CONTROL_FORM_H
 
-#include "base/attr.h"
 #include "base/bytes.h"
 
 #include <stdint.h>
@@ -56,8 +55,8 @@ struct control_outline {
 
 /* Finds the layout of a frame by the head of its tuple. 0, or an error as in
  * control_decode(). */
-int control_find_form(struct bytes tuple, uint64_t flags,
-                      struct control_outline *ret_outline,
-                      const char **ret_cause) MUST_USE;
+[[nodiscard]] int control_find_form(struct bytes tuple, uint64_t flags,
+                                    struct control_outline *ret_outline,
+                                    const char **ret_cause);
 
 #endif

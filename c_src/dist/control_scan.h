@@ -4,7 +4,6 @@
 #ifndef QUORATE_DIST_CONTROL_SCAN_H
 #define QUORATE_DIST_CONTROL_SCAN_H
 
-#include "base/attr.h"
 #include "base/bytes.h"
 #include "dist/control_form.h"
 #include "etf/validate.h"
@@ -37,16 +36,18 @@ void control_scan_init(struct control_scan *scan);
  * beginning, and validates about `work_max` elements. 0: call it again with
  * more or the same bytes until the stage is CONTROL_SCAN_DONE; or an error as
  * in control_decode(), which ends the scan. */
-int control_scan_step(struct control_scan *scan, struct bytes arrived,
-                      size_t frame_size, uint64_t flags, size_t work_max,
-                      const char **ret_cause) MUST_USE;
+[[nodiscard]] int control_scan_step(struct control_scan *scan,
+                                    struct bytes arrived, size_t frame_size,
+                                    uint64_t flags, size_t work_max,
+                                    const char **ret_cause);
 
 /* Sets the memory of the complete frame, so that the spans can be looked up. */
 void control_scan_settle(struct control_scan *scan, struct bytes frame);
 
 /* Checks the two bytes before the control tuple. 0, or an error as in
  * control_decode(). */
-int control_check_begin(struct bytes frame, const char **ret_cause) MUST_USE;
+[[nodiscard]] int control_check_begin(struct bytes frame,
+                                      const char **ret_cause);
 
 /* The limits for terms that a virtual machine may choose freely. */
 struct etf_limits control_term_limits(size_t size_max);

@@ -7,7 +7,6 @@
 #ifndef QUORATE_DIST_EPMD_H
 #define QUORATE_DIST_EPMD_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
 
@@ -27,8 +26,8 @@ void epmd_encode_alive(struct buf *out, struct bytes alive, uint16_t port);
 
 /* Decodes the answer to a registration: 0 with the creation, or ERR_TRUNCATED,
  * ERR_MALFORMED, ERR_REFUSED (the name is taken). */
-int epmd_decode_alive(struct bytes input, uint32_t *ret_creation,
-                      size_t *ret_used) MUST_USE;
+[[nodiscard]] int epmd_decode_alive(struct bytes input, uint32_t *ret_creation,
+                                    size_t *ret_used);
 
 /* Asks for the port of a node. */
 void epmd_encode_port(struct buf *out, struct bytes alive);
@@ -45,7 +44,8 @@ struct epmd_node {
 /* Decodes the answer with a node's port: 0, or ERR_TRUNCATED, ERR_MALFORMED,
  * ERR_NOT_FOUND (no such node), ERR_UNSUPPORTED (the node does not support our
  * handshake). */
-int epmd_decode_port(struct bytes input, struct epmd_node *ret_node,
-                     size_t *ret_used) MUST_USE;
+[[nodiscard]] int epmd_decode_port(struct bytes input,
+                                   struct epmd_node *ret_node,
+                                   size_t *ret_used);
 
 #endif

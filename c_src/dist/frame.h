@@ -4,7 +4,6 @@
 #ifndef QUORATE_DIST_FRAME_H
 #define QUORATE_DIST_FRAME_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
 
@@ -20,8 +19,8 @@ enum {
  * bytes used; ERR_TRUNCATED if more bytes must arrive (`*ret_used` is then the
  * number of bytes needed in all, or 0 if unknown); ERR_LIMIT if the frame is
  * too long. */
-int frame_next(struct bytes input, size_t size_max, struct bytes *ret_frame,
-               size_t *ret_used) MUST_USE;
+[[nodiscard]] int frame_next(struct bytes input, size_t size_max,
+                             struct bytes *ret_frame, size_t *ret_used);
 
 /* Encodes a frame: begin, append the body, end. */
 size_t frame_begin(struct buf *out);

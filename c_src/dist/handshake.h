@@ -14,7 +14,6 @@
 #ifndef QUORATE_DIST_HANDSHAKE_H
 #define QUORATE_DIST_HANDSHAKE_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
 
@@ -96,9 +95,9 @@ struct handshake {
 };
 
 /* Starts the handshake. Appends the initiator's first packet to `out`. */
-int handshake_init(struct handshake *handshake,
-                   const struct handshake_config *config,
-                   struct buf *out) MUST_USE;
+[[nodiscard]] int handshake_init(struct handshake *handshake,
+                                 const struct handshake_config *config,
+                                 struct buf *out);
 
 /* Handles all whole packets in `input`, appends the answers to `out`, and sets
  * the number of bytes used; the caller passes the rest again with more. Stops
@@ -106,8 +105,9 @@ int handshake_init(struct handshake *handshake,
  * state FAILED and `failure` set: ERR_AUTH, ERR_REFUSED, ERR_MALFORMED,
  * ERR_UNSUPPORTED, ERR_LIMIT, ERR_NOMEM. `out` may then hold a last answer
  * (nok, not_allowed) to be sent before the connection is closed. */
-int handshake_input(struct handshake *handshake, struct bytes input,
-                    struct buf *out, size_t *ret_used) MUST_USE;
+[[nodiscard]] int handshake_input(struct handshake *handshake,
+                                  struct bytes input, struct buf *out,
+                                  size_t *ret_used);
 
 /* Returns the cookie or the alternate cookie for the peer, once its name is
  * known. Borrowed until the next call. */

@@ -11,7 +11,7 @@ void handshake_prove(const struct handshake *handshake, uint32_t challenge,
 
 /* Returns whether the peer has answered our challenge with one of the two
  * cookies, and sets `uses_alternate`. */
-bool handshake_verify(struct handshake *handshake,
-                      struct bytes digest) MUST_USE;
+[[nodiscard]] bool handshake_verify(struct handshake *handshake,
+                                    struct bytes digest);
 
 #endif

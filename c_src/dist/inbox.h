@@ -13,7 +13,6 @@
 #ifndef QUORATE_DIST_INBOX_H
 #define QUORATE_DIST_INBOX_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "base/map.h"
@@ -166,31 +165,33 @@ struct inbox_event {
  * (static text). A gen_call that is not {M, F, Args} is answered {error,
  * {badarg, ...}}, and so is a call with a term beyond a limit. A message with
  * such a term is dropped. */
-int inbox_receive(struct inbox *inbox, struct inbox_peer *peer,
-                  struct bytes frame, struct buf *out,
-                  struct inbox_event *ret_event,
-                  const char **ret_cause) MUST_USE;
+[[nodiscard]] int inbox_receive(struct inbox *inbox, struct inbox_peer *peer,
+                                struct bytes frame, struct buf *out,
+                                struct inbox_event *ret_event,
+                                const char **ret_cause);
 
 /* Opens one of several calls that came in one message: {From, Request}, with
  * the From of a gen_server call, and the request in external form. So one that
  * can't be read harms no other one. Returns whether there is an event; if not,
  * the call was answered. */
-bool inbox_open_batched(struct inbox *inbox, struct inbox_peer *peer,
-                        struct bytes item, struct buf *out,
-                        struct inbox_event *ret_event) MUST_USE;
+[[nodiscard]] bool inbox_open_batched(struct inbox *inbox,
+                                      struct inbox_peer *peer,
+                                      struct bytes item, struct buf *out,
+                                      struct inbox_event *ret_event);
 
 /* Removes a lost link; the caller repeats it until it returns false. Each call
  * returns one event: our monitors, links and calls on that node end with
  * `noconnection`, the calls of the peer with INBOX_CANCEL. The event is
  * borrowed until the next call. */
-bool inbox_next_lost(struct inbox *inbox, struct inbox_peer *peer,
-                     struct inbox_event *ret_event) MUST_USE;
+[[nodiscard]] bool inbox_next_lost(struct inbox *inbox, struct inbox_peer *peer,
+                                   struct inbox_event *ret_event);
 
 /* Copies a call, so that it outlives the frame. NULL: no memory, or too many
  * processes. The copy has no module, function and args. A spawned call is a
  * process until call_reply(): peers can link with it, monitor it and end it. */
-struct call *call_copy(struct inbox *inbox, struct inbox_peer *peer,
-                       const struct call *call) MUST_USE;
+[[nodiscard]] struct call *call_copy(struct inbox *inbox,
+                                     struct inbox_peer *peer,
+                                     const struct call *call);
 void call_free(struct inbox *inbox, struct call *call); /* NULL is allowed */
 
 /* Returns the cluster that the caller is bound to, from a tag of the form
@@ -237,10 +238,11 @@ void call_reply(struct inbox *inbox, const struct inbox_peer *peer,
 
 /* As call_reply(), by the item {Alias, Value} of a message `answers` to
  * `call->answers_to`. False: the answer has to go alone. */
-bool call_reply_batched(struct inbox *inbox, const struct inbox_peer *peer,
-                        const struct call *call,
-                        const struct call_result *result, struct batch *batch,
-                        struct buf *out) MUST_USE;
+[[nodiscard]] bool call_reply_batched(struct inbox *inbox,
+                                      const struct inbox_peer *peer,
+                                      const struct call *call,
+                                      const struct call_result *result,
+                                      struct batch *batch, struct buf *out);
 
 /* --- What we send of our own accord, always as the process of number 1 -----
  */
@@ -268,9 +270,9 @@ void outbox_put_envelope(const char *kind, struct buf *out);
  * INBOX_REFERENCE_SIZE_MAX bytes). Peers without monitors get no request, and
  * INBOX_DOWN follows when the link ends. ERR_LIMIT, ERR_NOMEM: nothing was
  * sent. */
-int outbox_monitor(struct inbox *inbox, struct inbox_peer *peer,
-                   struct bytes target, struct buf *out,
-                   struct buf *ret_reference) MUST_USE;
+[[nodiscard]] int outbox_monitor(struct inbox *inbox, struct inbox_peer *peer,
+                                 struct bytes target, struct buf *out,
+                                 struct buf *ret_reference);
 /* Pings a peer: appends a monitor of a name that no peer has, which a living
  * peer answers at once. The answer causes no event. Appends nothing for peers
  * without monitors. */
@@ -290,8 +292,8 @@ struct outbox_call {
     struct bytes leader; /* pid of the group leader; empty: process 1, which
                             drops all output */
 };
-int outbox_spawn(struct inbox *inbox, struct inbox_peer *peer,
-                 const struct outbox_call *call, struct buf *out,
-                 struct buf *ret_reference) MUST_USE;
+[[nodiscard]] int outbox_spawn(struct inbox *inbox, struct inbox_peer *peer,
+                               const struct outbox_call *call, struct buf *out,
+                               struct buf *ret_reference);
 
 #endif

@@ -5,7 +5,6 @@
 #ifndef QUORATE_DIST_MESSAGE_H
 #define QUORATE_DIST_MESSAGE_H
 
-#include "base/attr.h"
 #include "base/bytes.h"
 #include "dist/inbox.h"
 #include "etf/reader.h"
@@ -26,14 +25,16 @@ enum message_form message_read(struct bytes message, struct call *call,
 
 /* Reads a module, a function and a proper list of arguments, one after the
  * other. 0, or an error with `call` partly filled. */
-int message_read_mfa(struct etf_reader *reader, struct call *call) MUST_USE;
+[[nodiscard]] int message_read_mfa(struct etf_reader *reader,
+                                   struct call *call);
 
 /* Reads {Pid, Tag}, the return address. */
-int message_read_from(struct etf_reader *reader, struct call *call) MUST_USE;
+[[nodiscard]] int message_read_from(struct etf_reader *reader,
+                                    struct call *call);
 
 /* Reads the next three terms, of any type. */
-int message_read_apply(struct etf_reader reader,
-                       struct bytes *ret_terms) MUST_USE;
+[[nodiscard]] int message_read_apply(struct etf_reader reader,
+                                     struct bytes *ret_terms);
 
 /* Reads {Verb, M, F, Args, GroupLeader}, a request to rex. */
 enum message_rex {
@@ -46,21 +47,22 @@ enum message_rex message_read_rex(struct etf_reader *reader, const char *verb,
 
 /* Reads the arguments [ResRef, M, F, Args] of erpc:execute_call/4
  * (`has_result`), or [M, F, Args] of erpc:execute_cast/3. */
-int message_read_spawn(struct bytes payload, bool has_result,
-                       struct call *call) MUST_USE;
+[[nodiscard]] int message_read_spawn(struct bytes payload, bool has_result,
+                                     struct call *call);
 
 /* Reads the last three arguments of execute_call/4, of any type. ERR_BADARG if
  * there are fewer. */
-int message_read_spawn_apply(struct bytes payload,
-                             struct bytes *ret_terms) MUST_USE;
+[[nodiscard]] int message_read_spawn_apply(struct bytes payload,
+                                           struct bytes *ret_terms);
 
 /* Reads the arguments of any other function: a proper list of `arity`
  * elements. */
-int message_read_args(struct bytes payload, uint64_t arity,
-                      struct call *call) MUST_USE;
+[[nodiscard]] int message_read_args(struct bytes payload, uint64_t arity,
+                                    struct call *call);
 
 /* Reads {M, F, Args} or {M, F, Args, {traceparent, Term}}. */
-int message_read_request(struct etf_reader *reader, struct call *call) MUST_USE;
+[[nodiscard]] int message_read_request(struct etf_reader *reader,
+                                       struct call *call);
 
 /* Sets `call->trace` to the label of a seq_trace token, unless it is set. */
 void message_read_label(struct bytes token, struct call *call);

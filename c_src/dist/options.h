@@ -4,7 +4,6 @@
 #ifndef QUORATE_DIST_OPTIONS_H
 #define QUORATE_DIST_OPTIONS_H
 
-#include "base/attr.h"
 #include "etf/reader.h"
 
 struct spawn_options {
@@ -14,7 +13,7 @@ struct spawn_options {
 };
 
 /* Reads the list of options. ERR_BADARG if it is not a proper list. */
-int spawn_options_read(struct etf_reader *reader,
-                       struct spawn_options *ret_options) MUST_USE;
+[[nodiscard]] int spawn_options_read(struct etf_reader *reader,
+                                     struct spawn_options *ret_options);
 
 #endif

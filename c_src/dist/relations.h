@@ -20,7 +20,6 @@
 #ifndef QUORATE_DIST_RELATIONS_H
 #define QUORATE_DIST_RELATIONS_H
 
-#include "base/attr.h"
 #include "base/list.h"
 #include "dist/inbox.h"
 
@@ -81,9 +80,9 @@ struct relation_ends {
 
 /* Adds a relation with copies of the terms. 0, ERR_LIMIT, ERR_NOMEM, or
  * ERR_EXISTS. */
-int relations_add(struct inbox *inbox, struct inbox_peer *peer,
-                  const struct relation_ends *ends,
-                  struct relation **ret_relation) MUST_USE;
+[[nodiscard]] int relations_add(struct inbox *inbox, struct inbox_peer *peer,
+                                const struct relation_ends *ends,
+                                struct relation **ret_relation);
 void relations_remove(struct inbox *inbox, struct relation *relation);
 
 /* Removes a relation from all tables. The caller frees it with mem_free(). */
@@ -93,8 +92,8 @@ void relations_detach(struct inbox *inbox, struct relation *relation);
  * ended. */
 struct process *processes_find(const struct inbox *inbox, uint32_t id,
                                uint32_t serial);
-int processes_add(struct inbox *inbox, struct inbox_peer *peer,
-                  struct process *process) MUST_USE;
+[[nodiscard]] int processes_add(struct inbox *inbox, struct inbox_peer *peer,
+                                struct process *process);
 /* Removes a process without telling any peer. Idempotent. */
 void processes_remove(struct inbox *inbox, struct process *process);
 

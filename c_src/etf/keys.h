@@ -21,7 +21,6 @@
 #ifndef QUORATE_ETF_KEYS_H
 #define QUORATE_ETF_KEYS_H
 
-#include "base/attr.h"
 #include "base/bytes.h"
 
 #include <stdint.h>
@@ -38,6 +37,6 @@
  * maps that contain the current position, and as much again for the map that is
  * being compared. `seed` is secret, so that a peer can't choose different keys
  * with equal hashes. */
-int etf_keys_differ(struct bytes raw, uint64_t seed) MUST_USE;
+[[nodiscard]] int etf_keys_differ(struct bytes raw, uint64_t seed);
 
 #endif

@@ -4,7 +4,6 @@
 #ifndef QUORATE_ETF_KEYS_LEAF_H
 #define QUORATE_ETF_KEYS_LEAF_H
 
-#include "base/attr.h"
 #include "base/bytes.h"
 
 #include <stdint.h>
@@ -65,12 +64,12 @@ static inline uint64_t keys_integer(const uint64_t seed[2], uint64_t magnitude,
 }
 
 /* Reads the atom at the cursor. ERR_TRUNCATED, ERR_BADARG. */
-int keys_atom(const uint64_t seed[2], struct cursor *cursor,
-              uint64_t *ret_hash) MUST_USE;
+[[nodiscard]] int keys_atom(const uint64_t seed[2], struct cursor *cursor,
+                            uint64_t *ret_hash);
 
 /* Hashes a whole raw term without elements: not a tuple, list, string, map or
  * fun. ERR_TRUNCATED, ERR_BADARG. */
-int keys_leaf(const uint64_t seed[2], struct bytes raw,
-              uint64_t *ret_hash) MUST_USE;
+[[nodiscard]] int keys_leaf(const uint64_t seed[2], struct bytes raw,
+                            uint64_t *ret_hash);
 
 #endif

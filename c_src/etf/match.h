@@ -156,6 +156,7 @@ struct term_key {
     struct term_pattern value;
 };
 
-int term_match(struct bytes term, const struct term_pattern *pattern) MUST_USE;
+[[nodiscard]] int term_match(struct bytes term,
+                             const struct term_pattern *pattern);
 
 #endif

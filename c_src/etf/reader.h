@@ -13,7 +13,6 @@
 #ifndef QUORATE_ETF_READER_H
 #define QUORATE_ETF_READER_H
 
-#include "base/attr.h"
 #include "base/bytes.h"
 #include "etf/limits.h"
 #include "etf/spans.h"
@@ -27,13 +26,15 @@ struct etf_limits etf_limits_default(size_t size_max);
  * ERR_TRUNCATED, ERR_MALFORMED (unknown or refused tag, invalid UTF-8, invalid
  * length), ERR_LIMIT. Bytes after the term are not checked. Refused are
  * compressed terms, atom cache references and local terms. */
-int etf_validate(struct bytes bytes, const struct etf_limits *limits,
-                 size_t *ret_size) MUST_USE;
+[[nodiscard]] int etf_validate(struct bytes bytes,
+                               const struct etf_limits *limits,
+                               size_t *ret_size);
 
 /* As etf_validate(), for a version byte and one term that must fill `bytes`.
  * Returns the raw term. */
-int etf_validate_external(struct bytes bytes, const struct etf_limits *limits,
-                          struct bytes *ret_raw) MUST_USE;
+[[nodiscard]] int etf_validate_external(struct bytes bytes,
+                                        const struct etf_limits *limits,
+                                        struct bytes *ret_raw);
 
 enum etf_type {
     ETF_INTEGER, /* any size */
@@ -63,50 +64,55 @@ struct etf_reader etf_reader_of(struct bytes raw);
 bool etf_at_end(const struct etf_reader *reader);
 
 /* Returns the type of a raw term. ERR_TRUNCATED, ERR_BADARG. */
-int etf_type_of(struct bytes raw, enum etf_type *ret_type) MUST_USE;
+[[nodiscard]] int etf_type_of(struct bytes raw, enum etf_type *ret_type);
 
 /* Returns the type of the next term. */
-int etf_peek(const struct etf_reader *reader, enum etf_type *ret_type) MUST_USE;
+[[nodiscard]] int etf_peek(const struct etf_reader *reader,
+                           enum etf_type *ret_type);
 
 /* Skip the next term; etf_read_raw() returns its bytes. */
-int etf_skip(struct etf_reader *reader) MUST_USE;
-int etf_read_raw(struct etf_reader *reader, struct bytes *ret_raw) MUST_USE;
+[[nodiscard]] int etf_skip(struct etf_reader *reader);
+[[nodiscard]] int etf_read_raw(struct etf_reader *reader,
+                               struct bytes *ret_raw);
 
 /* Skips at most `*left` terms, up to the first one with elements or the first
  * fun, and subtracts their number from `*left`, also after an error.
  * ERR_TRUNCATED, ERR_BADARG. */
-int etf_skip_leaves(struct etf_reader *reader, uint32_t *left) MUST_USE;
+[[nodiscard]] int etf_skip_leaves(struct etf_reader *reader, uint32_t *left);
 
 /* As etf_read_raw(), for a term that is known to fill the rest, without walking
  * through it. ERR_TRUNCATED if nothing is left. */
-int etf_read_rest(struct etf_reader *reader, struct bytes *ret_raw) MUST_USE;
+[[nodiscard]] int etf_read_rest(struct etf_reader *reader,
+                                struct bytes *ret_raw);
 
 /* Reads an atom's name as UTF-8. Refuses Latin-1 atoms beyond ASCII
  * (ERR_BADARG). */
-int etf_read_atom(struct etf_reader *reader, struct bytes *ret_name) MUST_USE;
+[[nodiscard]] int etf_read_atom(struct etf_reader *reader,
+                                struct bytes *ret_name);
 
 /* Returns whether the next term is this atom, and skips it if so. */
 bool etf_take_atom(struct etf_reader *reader, const char *name);
 
 /* Reads true or false. */
-int etf_read_bool(struct etf_reader *reader, bool *ret_value) MUST_USE;
+[[nodiscard]] int etf_read_bool(struct etf_reader *reader, bool *ret_value);
 
 /* Read an integer. ERR_BADARG also if it doesn't fit. */
-int etf_read_u64(struct etf_reader *reader, uint64_t *ret_value) MUST_USE;
-int etf_read_i64(struct etf_reader *reader, int64_t *ret_value) MUST_USE;
+[[nodiscard]] int etf_read_u64(struct etf_reader *reader, uint64_t *ret_value);
+[[nodiscard]] int etf_read_i64(struct etf_reader *reader, int64_t *ret_value);
 
 /* Reads a float, or an integer whose magnitude fits into 64 bits. */
-int etf_read_double(struct etf_reader *reader, double *ret_value) MUST_USE;
+[[nodiscard]] int etf_read_double(struct etf_reader *reader, double *ret_value);
 
-int etf_read_binary(struct etf_reader *reader, struct bytes *ret) MUST_USE;
+[[nodiscard]] int etf_read_binary(struct etf_reader *reader, struct bytes *ret);
 
 /* Read the header of a tuple or a map. The elements (key, value, ...)
  * follow. */
-int etf_read_tuple(struct etf_reader *reader, uint32_t *ret_arity) MUST_USE;
-int etf_read_map(struct etf_reader *reader, uint32_t *ret_pairs) MUST_USE;
+[[nodiscard]] int etf_read_tuple(struct etf_reader *reader,
+                                 uint32_t *ret_arity);
+[[nodiscard]] int etf_read_map(struct etf_reader *reader, uint32_t *ret_pairs);
 
 /* Reads the header of a tuple with exactly this arity. */
-int etf_read_tuple_of(struct etf_reader *reader, uint32_t arity) MUST_USE;
+[[nodiscard]] int etf_read_tuple_of(struct etf_reader *reader, uint32_t arity);
 
 /* Iterates over a proper list in any of its three forms (NIL, LIST, STRING):
  * etf_list_begin(), then etf_list_next() until `*ret_more` is false. The caller
@@ -122,8 +128,9 @@ struct etf_list {
     bool is_string;
     uint8_t small[2]; /* the current byte of a string as a raw integer */
 };
-int etf_list_begin(struct etf_reader *reader, struct etf_list *list) MUST_USE;
-int etf_list_next(struct etf_list *list, bool *ret_more) MUST_USE;
+[[nodiscard]] int etf_list_begin(struct etf_reader *reader,
+                                 struct etf_list *list);
+[[nodiscard]] int etf_list_next(struct etf_list *list, bool *ret_more);
 
 /* A pid's node name and numbers. */
 struct etf_pid {
@@ -132,6 +139,7 @@ struct etf_pid {
     uint32_t serial;
     uint32_t creation;
 };
-int etf_read_pid(struct etf_reader *reader, struct etf_pid *ret_pid) MUST_USE;
+[[nodiscard]] int etf_read_pid(struct etf_reader *reader,
+                               struct etf_pid *ret_pid);
 
 #endif

@@ -3,13 +3,12 @@
 #ifndef QUORATE_ETF_UTF8_H
 #define QUORATE_ETF_UTF8_H
 
-#include "base/attr.h"
 #include "base/bytes.h"
 
 #include <stddef.h>
 
 /* Counts the characters: 0, or ERR_MALFORMED. */
-int utf8_count(struct bytes text, size_t *ret_chars) MUST_USE;
+[[nodiscard]] int utf8_count(struct bytes text, size_t *ret_chars);
 
 enum { UTF8_SIZE_MAX = 4 };
 

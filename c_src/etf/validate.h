@@ -10,7 +10,6 @@
 #ifndef QUORATE_ETF_VALIDATE_H
 #define QUORATE_ETF_VALIDATE_H
 
-#include "base/attr.h"
 #include "base/bytes.h"
 #include "etf/limits.h"
 #include "etf/spans.h"
@@ -52,8 +51,8 @@ void etf_validator_init(struct etf_validator *validator,
  * first one on. `size_all` bytes are expected in all; the term may end before.
  * Validates at most `work_max` elements. 0 with `*ret_is_done`: false means
  * that the work or the bytes were used up. Errors as in etf_validate(). */
-int etf_validator_step(struct etf_validator *validator, struct bytes arrived,
-                       size_t size_all, size_t work_max,
-                       bool *ret_is_done) MUST_USE;
+[[nodiscard]] int etf_validator_step(struct etf_validator *validator,
+                                     struct bytes arrived, size_t size_all,
+                                     size_t work_max, bool *ret_is_done);
 
 #endif

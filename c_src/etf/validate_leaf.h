@@ -9,7 +9,8 @@
 #include "etf/utf8.h"
 #include "etf/wire.h"
 
-MUST_USE static inline int scan_utf8_atom(struct cursor *cursor, size_t width)
+[[nodiscard]] static inline int scan_utf8_atom(struct cursor *cursor,
+                                               size_t width)
 {
     struct bytes name;
     size_t chars;
@@ -31,7 +32,8 @@ MUST_USE static inline int scan_utf8_atom(struct cursor *cursor, size_t width)
     return chars > ETF_ATOM_CHARS_MAX ? ERR_LIMIT : 0;
 }
 
-MUST_USE static inline int scan_latin1_atom(struct cursor *cursor, size_t width)
+[[nodiscard]] static inline int scan_latin1_atom(struct cursor *cursor,
+                                                 size_t width)
 {
     struct bytes name;
     int rv = wire_block(cursor, width, &name);
@@ -43,7 +45,8 @@ MUST_USE static inline int scan_latin1_atom(struct cursor *cursor, size_t width)
 }
 
 /* Validates an atom in any encoding. Any other tag is malformed. */
-MUST_USE static inline int scan_tagged_atom(struct cursor *cursor, uint8_t tag)
+[[nodiscard]] static inline int scan_tagged_atom(struct cursor *cursor,
+                                                 uint8_t tag)
 {
     switch (tag) {
     case TAG_SMALL_ATOM_UTF8:
@@ -59,7 +62,7 @@ MUST_USE static inline int scan_tagged_atom(struct cursor *cursor, uint8_t tag)
     }
 }
 
-MUST_USE static inline int scan_atom(struct cursor *cursor)
+[[nodiscard]] static inline int scan_atom(struct cursor *cursor)
 {
     uint8_t tag;
     int rv = wire_tag(cursor, &tag);
@@ -68,14 +71,15 @@ MUST_USE static inline int scan_atom(struct cursor *cursor)
 }
 
 /* Validates a node name and `tail` more bytes: pids and ports. */
-MUST_USE static inline int scan_node_and(struct cursor *cursor, size_t tail)
+[[nodiscard]] static inline int scan_node_and(struct cursor *cursor,
+                                              size_t tail)
 {
     int rv = scan_atom(cursor);
 
     return rv != 0 ? rv : wire_skip(cursor, tail);
 }
 
-MUST_USE static inline int scan_reference(struct cursor *cursor)
+[[nodiscard]] static inline int scan_reference(struct cursor *cursor)
 {
     uint32_t words;
     int rv = wire_length(cursor, 2, &words);
@@ -89,7 +93,7 @@ MUST_USE static inline int scan_reference(struct cursor *cursor)
     return scan_node_and(cursor, 4 + 4 * (size_t)words);
 }
 
-MUST_USE static inline int scan_float(struct cursor *cursor)
+[[nodiscard]] static inline int scan_float(struct cursor *cursor)
 {
     const uint8_t *data = cursor->next;
     int rv = wire_skip(cursor, 8);
@@ -102,7 +106,7 @@ MUST_USE static inline int scan_float(struct cursor *cursor)
                                                                 : 0;
 }
 
-MUST_USE static inline int scan_bit_binary(struct cursor *cursor)
+[[nodiscard]] static inline int scan_bit_binary(struct cursor *cursor)
 {
     uint32_t size;
     uint32_t bits; /* used bits of the last byte */
@@ -122,7 +126,7 @@ MUST_USE static inline int scan_bit_binary(struct cursor *cursor)
     return wire_skip(cursor, size);
 }
 
-MUST_USE static inline int scan_big(struct cursor *cursor, size_t width)
+[[nodiscard]] static inline int scan_big(struct cursor *cursor, size_t width)
 {
     uint32_t size;
     uint32_t sign;
@@ -140,7 +144,7 @@ MUST_USE static inline int scan_big(struct cursor *cursor, size_t width)
     return sign > 1 ? ERR_MALFORMED : wire_skip(cursor, size);
 }
 
-MUST_USE static inline int scan_export(struct cursor *cursor)
+[[nodiscard]] static inline int scan_export(struct cursor *cursor)
 {
     uint8_t tag;
     int rv = scan_atom(cursor);
@@ -157,7 +161,7 @@ MUST_USE static inline int scan_export(struct cursor *cursor)
     return tag == TAG_SMALL_INTEGER ? wire_skip(cursor, 1) : ERR_MALFORMED;
 }
 
-MUST_USE static inline int scan_small_number(struct cursor *cursor)
+[[nodiscard]] static inline int scan_small_number(struct cursor *cursor)
 {
     uint8_t tag;
     int rv = wire_tag(cursor, &tag);

@@ -6,7 +6,6 @@
 #ifndef QUORATE_ETF_WIRE_H
 #define QUORATE_ETF_WIRE_H
 
-#include "base/attr.h"
 #include "base/bytes.h"
 #include "base/err.h"
 
@@ -61,7 +60,7 @@ static inline uint32_t wire_number(const uint8_t *data, size_t width)
     return value;
 }
 
-MUST_USE static inline int wire_skip(struct cursor *cursor, size_t size)
+[[nodiscard]] static inline int wire_skip(struct cursor *cursor, size_t size)
 {
     if (cursor_left(cursor) < size) {
         return ERR_TRUNCATED;
@@ -70,8 +69,8 @@ MUST_USE static inline int wire_skip(struct cursor *cursor, size_t size)
     return 0;
 }
 
-MUST_USE static inline int wire_length(struct cursor *cursor, size_t width,
-                                       uint32_t *ret_length)
+[[nodiscard]] static inline int wire_length(struct cursor *cursor, size_t width,
+                                            uint32_t *ret_length)
 {
     if (cursor_left(cursor) < width) {
         return ERR_TRUNCATED;
@@ -81,7 +80,8 @@ MUST_USE static inline int wire_length(struct cursor *cursor, size_t width,
     return 0;
 }
 
-MUST_USE static inline int wire_tag(struct cursor *cursor, uint8_t *ret_tag)
+[[nodiscard]] static inline int wire_tag(struct cursor *cursor,
+                                         uint8_t *ret_tag)
 {
     if (cursor->next == cursor->end) {
         return ERR_TRUNCATED;
@@ -91,8 +91,8 @@ MUST_USE static inline int wire_tag(struct cursor *cursor, uint8_t *ret_tag)
 }
 
 /* Reads a length of `width` bytes, then that many bytes. */
-MUST_USE static inline int wire_block(struct cursor *cursor, size_t width,
-                                      struct bytes *ret_bytes)
+[[nodiscard]] static inline int wire_block(struct cursor *cursor, size_t width,
+                                           struct bytes *ret_bytes)
 {
     uint32_t size;
     int rv = wire_length(cursor, width, &size);
@@ -126,8 +126,8 @@ static inline size_t wire_atom_width(uint8_t tag)
 
 /* Reads an atom in any encoding: its tag, and its name as encoded.
  * ERR_TRUNCATED, or ERR_BADARG if it isn't an atom. */
-MUST_USE static inline int wire_atom(struct cursor *cursor, uint8_t *ret_tag,
-                                     struct bytes *ret_name)
+[[nodiscard]] static inline int
+wire_atom(struct cursor *cursor, uint8_t *ret_tag, struct bytes *ret_name)
 {
     int rv = wire_tag(cursor, ret_tag);
 

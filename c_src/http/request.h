@@ -4,7 +4,6 @@
 #ifndef QUORATE_HTTP_REQUEST_H
 #define QUORATE_HTTP_REQUEST_H
 
-#include "base/attr.h"
 #include "base/bytes.h"
 
 #include <llhttp.h>
@@ -45,8 +44,8 @@ void http_request_init(struct http_request *request);
 /* Reads more input, and returns the number of bytes used. Afterwards the
  * request is complete, or refused, or needs more input. It must not be called
  * again after the first two. */
-size_t http_request_read(struct http_request *request,
-                         struct bytes input) MUST_USE;
+[[nodiscard]] size_t http_request_read(struct http_request *request,
+                                       struct bytes input);
 
 /* Returns the path: "/readyz" of "/readyz?verbose&exclude=disk". Borrowed from
  * the request. */
@@ -65,8 +64,9 @@ struct bytes http_request_value(const struct http_request *request,
 
 /* Reads a parameter as a decimal number. An absent or empty parameter leaves
  * `number` as it is. False: it is no number from `min` to `max`. */
-bool http_request_number(const struct http_request *request, const char *name,
-                         uint64_t min, uint64_t max, uint64_t *number) MUST_USE;
+[[nodiscard]] bool http_request_number(const struct http_request *request,
+                                       const char *name, uint64_t min,
+                                       uint64_t max, uint64_t *number);
 
 /* Returns whether any parameter of this name has `item` in its list, which is
  * separated by commas and may be percent-encoded: "?exclude=a%2Cb&exclude=c".

@@ -77,8 +77,8 @@ struct http_connection {
 
 /* http_connection.c */
 /* Returns a connection ready to be accepted; NULL: no memory. */
-struct http_connection *
-http_connection_new(struct http_server *server) MUST_USE;
+[[nodiscard]] struct http_connection *
+http_connection_new(struct http_server *server);
 void http_connection_start(struct http_connection *connection);
 void http_connection_close(struct http_connection *connection);
 /* Called at the deadline. */

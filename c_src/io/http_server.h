@@ -8,7 +8,6 @@
 #ifndef QUORATE_IO_HTTP_SERVER_H
 #define QUORATE_IO_HTTP_SERVER_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "http/site.h"
 
@@ -44,21 +43,22 @@ struct http_counters {
 /* Checks a configuration without opening a socket. ERR_FORBIDDEN: the
  * address is open to other hosts, but TLS or the token is missing;
  * ERR_BADARG. Both put a line in `error`. */
-int http_server_check(const struct http_server_config *config,
-                      struct buf *error) MUST_USE;
+[[nodiscard]] int http_server_check(const struct http_server_config *config,
+                                    struct buf *error);
 
 /* Errors of http_server_check(), ERR_IN_USE, ERR_BADARG (the address),
  * ERR_IO, ERR_NOMEM, each with a line in `error`. */
-int http_server_new(struct loop *loop, const struct http_server_config *config,
-                    struct buf *error,
-                    struct http_server **ret_server) MUST_USE;
+[[nodiscard]] int http_server_new(struct loop *loop,
+                                  const struct http_server_config *config,
+                                  struct buf *error,
+                                  struct http_server **ret_server);
 /* Closes all connections. NULL is allowed. */
 void http_server_free(struct http_server *server);
 
 /* Replaces the token for later requests. On error the old one stays: ERR_BADARG
  * (empty or too long), ERR_NOMEM. */
-int http_server_set_token(struct http_server *server,
-                          struct bytes token) MUST_USE;
+[[nodiscard]] int http_server_set_token(struct http_server *server,
+                                        struct bytes token);
 
 uint16_t
 http_server_port(const struct http_server *server); /* the port in use */

@@ -9,7 +9,6 @@
 #ifndef QUORATE_IO_LIBRARY_H
 #define QUORATE_IO_LIBRARY_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 
 #include <stddef.h>
@@ -37,6 +36,6 @@ struct library {
 /* Loads the library and sets its function pointers, unless that was done
  * before. Any thread may call it. The library is never unloaded. 0; or
  * ERR_UNSUPPORTED, and `error` gets a sentence with the package to install. */
-int library_load(struct library *library, struct buf *error) MUST_USE;
+[[nodiscard]] int library_load(struct library *library, struct buf *error);
 
 #endif

@@ -5,7 +5,6 @@
 #ifndef QUORATE_IO_LOG_LEVELS_H
 #define QUORATE_IO_LOG_LEVELS_H
 
-#include "base/attr.h"
 #include "base/bytes.h"
 #include "io/sys.h"
 
@@ -26,7 +25,7 @@ const char *log_levels_part(size_t i, int *ret_level);
 /* Sets the level of a part; LOG_LEVEL_UNKNOWN restores the general level.
  * ERR_NOT_FOUND: unknown part. log_set_level() sets the general level and
  * removes those of all parts. */
-int log_levels_set_part(struct bytes part, int level) MUST_USE;
+[[nodiscard]] int log_levels_set_part(struct bytes part, int level);
 
 /* "error", "warn", "info", "debug". */
 const char *log_level_name(enum log_level level);

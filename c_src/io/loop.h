@@ -5,7 +5,6 @@
 #ifndef QUORATE_IO_LOOP_H
 #define QUORATE_IO_LOOP_H
 
-#include "base/attr.h"
 #include "base/bytes.h"
 
 #include <stdint.h>
@@ -27,11 +26,12 @@ struct loop_config {
     void *arg;
 };
 
-int loop_new(const struct loop_config *config, struct loop **ret_loop) MUST_USE;
+[[nodiscard]] int loop_new(const struct loop_config *config,
+                           struct loop **ret_loop);
 void loop_free(struct loop *loop); /* NULL is allowed */
 
 /* Runs until loop_stop(). */
-int loop_run(struct loop *loop) MUST_USE;
+[[nodiscard]] int loop_run(struct loop *loop);
 void loop_stop(struct loop *loop);
 
 /* CLOCK_BOOTTIME in milliseconds, read once per turn. */
@@ -56,20 +56,21 @@ void loop_wake(struct loop *loop);
 /* Runs `work` in another thread, and then `done` in the loop's thread, even
  * while the loop is being freed. Both get `arg`, which must live until then. 0;
  * or ERR_NOMEM, ERR_IO, and neither is called. */
-int loop_work(struct loop *loop, loop_cb *work, loop_cb *done,
-              void *arg) MUST_USE;
+[[nodiscard]] int loop_work(struct loop *loop, loop_cb *work, loop_cb *done,
+                            void *arg);
 
 /* Watches a process by its pidfd, and calls `exited` once on the loop when it
  * exits. ERR_NOT_FOUND if the process is gone or has another start time (field
  * 22 of /proc/PID/stat); ERR_IO. Free the watch with process_watch_free() at
  * any time, also in the callback. */
 struct process_watch;
-int process_watch_new(struct loop *loop, uint32_t pid, uint64_t start_time,
-                      loop_cb *exited, void *arg,
-                      struct process_watch **ret_watch) MUST_USE;
+[[nodiscard]] int process_watch_new(struct loop *loop, uint32_t pid,
+                                    uint64_t start_time, loop_cb *exited,
+                                    void *arg,
+                                    struct process_watch **ret_watch);
 /* Kills the process, even a stopped one; `exited` follows when it is gone. 0,
  * ERR_NOT_FOUND (already gone), ERR_FORBIDDEN, ERR_IO. */
-int process_watch_kill(const struct process_watch *watch) MUST_USE;
+[[nodiscard]] int process_watch_kill(const struct process_watch *watch);
 void process_watch_free(struct process_watch *watch);
 /* Returns whether the process is certainly gone. In doubt: false. */
 bool process_is_gone(uint32_t pid, uint64_t start_time);

@@ -40,8 +40,8 @@ uv_loop_t *loop_uv(struct loop *loop);
 /* Reads standard input, whatever kind of file it is, until its end or until
  * freed. */
 struct loop_stdin;
-int loop_stdin_new(struct loop *loop, loop_stdin_cb *cb, void *arg,
-                   struct loop_stdin **ret_stdin) MUST_USE;
+[[nodiscard]] int loop_stdin_new(struct loop *loop, loop_stdin_cb *cb,
+                                 void *arg, struct loop_stdin **ret_stdin);
 /* A close callback frees the memory. NULL is allowed. */
 void loop_stdin_free(struct loop_stdin *input);
 

@@ -9,7 +9,6 @@
 #ifndef QUORATE_IO_PEERS_H
 #define QUORATE_IO_PEERS_H
 
-#include "base/attr.h"
 #include "base/blob.h"
 #include "base/buf.h"
 #include "base/bytes.h"
@@ -109,8 +108,9 @@ struct peers_counters {
 bool peers_nobody_listens(const char *reason);
 
 /* ERR_IN_USE: the port is taken; ERR_BADARG: name or address; ERR_IO. */
-int peers_new(struct loop *loop, const struct peers_config *config,
-              struct peers **ret_peers) MUST_USE;
+[[nodiscard]] int peers_new(struct loop *loop,
+                            const struct peers_config *config,
+                            struct peers **ret_peers);
 /* Closes all links (without `down`) and the listener. NULL is allowed. */
 void peers_free(struct peers *peers);
 
@@ -127,8 +127,8 @@ size_t peers_accepted_max(const struct peers *peers);
 /* Starts connecting, unless there is a link or an attempt already. `address` is
  * numeric, with `port`; NULL resolves the host in the name and asks its epmd.
  * The outcome is reported by `up` or `dial_failed`, never within this call. */
-int peers_dial(struct peers *peers, struct bytes name, const char *address,
-               uint16_t port) MUST_USE;
+[[nodiscard]] int peers_dial(struct peers *peers, struct bytes name,
+                             const char *address, uint16_t port);
 
 /* Returns the link to `name`, or NULL. */
 struct peer *peers_find(const struct peers *peers, struct bytes name);
@@ -136,7 +136,7 @@ struct peer *peers_find(const struct peers *peers, struct bytes name);
 struct bytes peer_name(const struct peer *peer);
 /* Within `frame`, for a long frame: gives its memory to the caller. NULL: the
  * memory is shared between peers, or there is no memory. */
-struct blob *peer_take_frame(struct peer *peer) MUST_USE;
+[[nodiscard]] struct blob *peer_take_frame(struct peer *peer);
 uint64_t peer_flags(const struct peer *peer); /* agreed */
 uint32_t peer_creation(const struct peer *peer);
 /* Returns the role in the peer's certificate: "member", "worker" or "client";
@@ -171,8 +171,8 @@ void peer_cut_for_credentials(struct peer *peer, const char *reason);
 void peer_cut_for_silence(struct peer *peer); /* as the caller decides */
 /* Returns sys_tcp_traffic() of the peer's connection. */
 struct sys_tcp_traffic;
-bool peer_traffic(const struct peer *peer,
-                  struct sys_tcp_traffic *ret_traffic) MUST_USE;
+[[nodiscard]] bool peer_traffic(const struct peer *peer,
+                                struct sys_tcp_traffic *ret_traffic);
 /* Marks a link whose traffic follows the latency of disks and networks, as that
  * of other members does. The loop doesn't delay to batch its input. Off by
  * default. */

@@ -190,7 +190,7 @@ void peers_link_up(struct peers *peers, struct peer *peer);
 void peers_set_timing(struct peers *peers, const struct peers_timing *timing);
 
 /* peer_input.c, peer_output.c */
-int peer_read_start(struct peer *peer) MUST_USE;
+[[nodiscard]] int peer_read_start(struct peer *peer);
 void peer_mark_dirty(struct peer *peer); /* has output to be flushed */
 void peer_flush(struct peer *peer);
 void peer_tick(struct peer *peer, uint64_t now_ms);
@@ -213,7 +213,7 @@ bool peer_is_staged(const struct peer *peer);
 /* Returns whether some output is not in `staged` yet. */
 bool peer_has_unstaged(const struct peer *peer);
 /* Puts the next piece into `staged`: 0, ERR_MALFORMED, ERR_NOMEM, ERR_LIMIT. */
-int peer_stage(struct peer *peer) MUST_USE;
+[[nodiscard]] int peer_stage(struct peer *peer);
 void peer_drop_inserts(struct peer *peer);
 
 /* peer_bulk.c: returns the waiting bulk output; appends its next part to the
@@ -230,11 +230,11 @@ void peer_count_input(struct peer *peer, size_t size);
 void peers_resume(struct peers *peers);
 
 /* peer.c: peer_new() returns a peer with an initialized handle, in no list. */
-int peer_new(struct peers *peers, enum peer_stage stage,
-             struct peer **ret_peer) MUST_USE;
+[[nodiscard]] int peer_new(struct peers *peers, enum peer_stage stage,
+                           struct peer **ret_peer);
 /* Begins the handshake on an established connection. After an error the caller
  * still has to close the peer. */
-int peer_start(struct peer *peer, bool is_initiator) MUST_USE;
+[[nodiscard]] int peer_start(struct peer *peer, bool is_initiator);
 /* Ends a failed handshake, and closes the peer. */
 void peer_fail_handshake(struct peer *peer, const char *reason);
 /* Handles a broken connection, in any stage. */
@@ -248,8 +248,8 @@ void peer_leave(struct peer *peer); /* removes it from the list of its stage */
 uv_stream_t *peer_stream(struct peer *peer);
 
 /* listener.c */
-int listener_start(struct peers *peers, const char *address,
-                   uint16_t port) MUST_USE;
+[[nodiscard]] int listener_start(struct peers *peers, const char *address,
+                                 uint16_t port);
 void listener_accept(struct peers *peers);
 void listener_wait(struct peer *peer); /* adds an accepted peer to its origin */
 void listener_wait_no_more(struct peer *peer);
@@ -272,7 +272,7 @@ void dial_fail(struct dial *dial, const char *reason);
 void dial_lose(struct dial *dial, const char *reason);
 /* Starts a failed handshake again with the alternate cookie, or without TLS, if
  * that may help. */
-bool dial_tries_otherwise(struct dial *dial) MUST_USE;
+[[nodiscard]] bool dial_tries_otherwise(struct dial *dial);
 bool dial_is_plain(const struct dial *dial);
 bool dial_uses_alternate(const struct dial *dial);
 /* Gives way to the peer's attempt: closes the connection, and starts again if
@@ -296,8 +296,8 @@ void dials_close(struct peers *peers);
 /* resolver.c: resolves the addresses of a host, and wakes the loop when it is
  * done. NULL: there are none. The addresses are borrowed from the resolve. */
 struct resolve;
-int resolve_new(struct loop *loop, const char *host,
-                struct resolve **ret_resolve) MUST_USE;
+[[nodiscard]] int resolve_new(struct loop *loop, const char *host,
+                              struct resolve **ret_resolve);
 bool resolve_is_done(struct resolve *resolve,
                      const struct addrinfo **ret_first);
 void resolve_free(struct resolve *resolve); /* at any time; NULL is allowed */
@@ -307,14 +307,15 @@ void resolve_free(struct resolve *resolve); /* at any time; NULL is allowed */
  * the client has closed itself. */
 struct epmd_client;
 typedef void epmd_client_cb(void *arg, int status, struct bytes input);
-int epmd_client_new(struct peers *peers, const struct sockaddr *address,
-                    struct bytes request, epmd_client_cb *cb, void *arg,
-                    struct epmd_client **ret_client) MUST_USE;
+[[nodiscard]] int epmd_client_new(struct peers *peers,
+                                  const struct sockaddr *address,
+                                  struct bytes request, epmd_client_cb *cb,
+                                  void *arg, struct epmd_client **ret_client);
 void epmd_client_free(struct epmd_client *client); /* NULL is allowed */
 
 /* registration.c */
-int registration_new(struct peers *peers,
-                     struct registration **ret_registration) MUST_USE;
+[[nodiscard]] int registration_new(struct peers *peers,
+                                   struct registration **ret_registration);
 void registration_free(struct registration *registration); /* NULL allowed */
 void registration_sweep(struct registration *registration, uint64_t now_ms);
 

@@ -22,20 +22,21 @@ void sys_md5(struct bytes data, uint8_t ret_digest[16]);
 
 /* Reads a whole file of at most `size_max` bytes: 0, ERR_NOT_FOUND, ERR_LIMIT,
  * ERR_IO. */
-int sys_read_file(const char *path, size_t size_max,
-                  struct buf *ret_content) MUST_USE;
+[[nodiscard]] int sys_read_file(const char *path, size_t size_max,
+                                struct buf *ret_content);
 
 /* Reads a cookie file by the rules of Erlang: one line of 1 to 255 printable
  * ASCII characters, including blanks at its end (else ERR_BADARG).
  * ERR_FORBIDDEN if others can read it: see sys_check_secret(). `error` gets a
  * line that says what is wrong and what to do. */
-int sys_read_cookie(const char *path, struct buf *ret_cookie,
-                    struct buf *error) MUST_USE;
+[[nodiscard]] int sys_read_cookie(const char *path, struct buf *ret_cookie,
+                                  struct buf *error);
 
 /* Reads the alternate cookie of a rotation, from the cookie file's path with
  * `.alt`. `ret_cookie` stays as it is if there is no such file. */
-int sys_read_alternate_cookie(const char *path, struct buf *ret_cookie,
-                              struct buf *error) MUST_USE;
+[[nodiscard]] int sys_read_alternate_cookie(const char *path,
+                                            struct buf *ret_cookie,
+                                            struct buf *error);
 
 /* Returns a number that tells cookies apart without revealing them; not 0,
  * except for an empty cookie. quorate_cookies.erl computes the same. */
@@ -45,13 +46,14 @@ uint32_t sys_cookie_id(struct bytes cookie);
  * read. Its group may read it if root has set that and this process can't
  * change it. `what` names the secret in the line that `error` gets. 0,
  * ERR_BADARG, ERR_FORBIDDEN, ERR_IO. */
-int sys_check_secret(int fd, const char *what, const char *path,
-                     struct buf *error) MUST_USE;
+[[nodiscard]] int sys_check_secret(int fd, const char *what, const char *path,
+                                   struct buf *error);
 
 /* Reads a file that passes sys_check_secret() into the empty buffer `content`,
  * which the caller wipes, also after an error. `error` gets a line. */
-int sys_read_secret(const char *what, const char *path, size_t size_max,
-                    struct buf *content, struct buf *error) MUST_USE;
+[[nodiscard]] int sys_read_secret(const char *what, const char *path,
+                                  size_t size_max, struct buf *content,
+                                  struct buf *error);
 
 /* Creates the directory (and parents, mode 0700), and locks it by flock() on
  * its file `lock`. The lock lasts until sys_unlock_dir() or the end of the
@@ -60,34 +62,35 @@ int sys_read_secret(const char *what, const char *path, size_t size_max,
 struct sys_lock {
     int fd;
 };
-int sys_lock_dir(const char *dir, struct sys_lock *ret_lock,
-                 struct buf *error) MUST_USE;
+[[nodiscard]] int sys_lock_dir(const char *dir, struct sys_lock *ret_lock,
+                               struct buf *error);
 void sys_unlock_dir(struct sys_lock *lock);
 
 /* Locks a directory for reading only, so that no member starts on it: creates
  * nothing, and does not wait. A directory without the file `lock` (a copy)
  * needs no lock. Ended by sys_unlock_dir(). 0, ERR_NOT_FOUND (no directory),
  * ERR_BADARG, ERR_IN_USE, ERR_IO. */
-int sys_lock_dir_to_read(const char *dir, struct sys_lock *ret_lock,
-                         struct buf *error) MUST_USE;
+[[nodiscard]] int sys_lock_dir_to_read(const char *dir,
+                                       struct sys_lock *ret_lock,
+                                       struct buf *error);
 
 /* Continues after short writes and signals. Returns 0, or -1 with errno. */
-int sys_write_all(int fd, struct bytes content) MUST_USE;
+[[nodiscard]] int sys_write_all(int fd, struct bytes content);
 
 /* Writes a file atomically: temporary name, fsync, rename, fsync of the
  * directory. */
-int sys_write_file(const char *path, struct bytes content) MUST_USE;
+[[nodiscard]] int sys_write_file(const char *path, struct bytes content);
 
 /* As sys_write_file(), for a new file with mode 0600. ERR_EXISTS if it exists,
  * which changes nothing. */
-int sys_create_file(const char *path, struct bytes content) MUST_USE;
+[[nodiscard]] int sys_create_file(const char *path, struct bytes content);
 
 /* Syncs a directory, so that renames in it are durable. */
-int sys_sync_dir(const char *dir) MUST_USE;
+[[nodiscard]] int sys_sync_dir(const char *dir);
 
 /* Creates a directory and its parents with mode 0700. Existing ones stay as
  * they are. 0, or ERR_BADARG or ERR_IO with the reason in errno. */
-int sys_make_dirs(const char *dir) MUST_USE;
+[[nodiscard]] int sys_make_dirs(const char *dir);
 
 /* Removes the access of the group and of others to the files of a data
  * directory, and to the directory if it has no other files. Ignores
@@ -104,8 +107,8 @@ uint64_t sys_resident_bytes(void);
 
 /* Size of the file system with a directory, and its free space for this
  * process. 0; ERR_IO. */
-int sys_disk_space(const char *dir, uint64_t *ret_free_bytes,
-                   uint64_t *ret_size_bytes) MUST_USE;
+[[nodiscard]] int sys_disk_space(const char *dir, uint64_t *ret_free_bytes,
+                                 uint64_t *ret_size_bytes);
 
 /* One line on standard error: `ts=... level=L event=E key=value ...`, or the
  * same as JSON. `format` has the key=value part, with values that may have
@@ -132,6 +135,6 @@ struct sys_tcp_traffic {
 };
 
 /* False: the system has no counters. */
-bool sys_tcp_traffic(int fd, struct sys_tcp_traffic *ret_traffic) MUST_USE;
+[[nodiscard]] bool sys_tcp_traffic(int fd, struct sys_tcp_traffic *ret_traffic);
 
 #endif

@@ -5,7 +5,6 @@
 #ifndef QUORATE_IO_TLS_H
 #define QUORATE_IO_TLS_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "security/revocations.h"
@@ -58,21 +57,21 @@ struct tls_config {
  * key), ERR_BADARG (a malformed file, or the key of another certificate),
  * ERR_IO, ERR_NOMEM, with a line in `error` that says what is wrong and what to
  * do. */
-int tls_new(const struct tls_config *config, struct tls **ret_tls,
-            struct buf *error) MUST_USE;
+[[nodiscard]] int tls_new(const struct tls_config *config, struct tls **ret_tls,
+                          struct buf *error);
 
 /* As tls_new(), by the settings, which must outlive the result. NULL if TLS is
  * off. ERR_BADARG also if the settings are incomplete. */
-int tls_open(const struct settings *settings, struct tls **ret_tls,
-             struct buf *error) MUST_USE;
+[[nodiscard]] int tls_open(const struct settings *settings,
+                           struct tls **ret_tls, struct buf *error);
 
 /* As tls_open(), for the member that the settings name. */
-int tls_open_member(const struct settings *settings, struct tls **ret_tls,
-                    struct buf *error) MUST_USE;
+[[nodiscard]] int tls_open_member(const struct settings *settings,
+                                  struct tls **ret_tls, struct buf *error);
 
 /* Reads the files again for later handshakes. Existing links are not affected.
  * After an error (as in tls_new()) the old files stay in use. */
-int tls_reload(struct tls *tls, struct buf *error) MUST_USE;
+[[nodiscard]] int tls_reload(struct tls *tls, struct buf *error);
 
 /* Frees the configuration. Links may outlive it. NULL is allowed. */
 void tls_free(struct tls *tls);

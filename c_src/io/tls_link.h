@@ -16,8 +16,9 @@
 struct tls_link;
 
 /* `peer_name` is the node that the initiator connects to. ERR_NOMEM. */
-int tls_link_new(struct tls *tls, bool is_initiator, struct bytes peer_name,
-                 struct tls_link **ret_link) MUST_USE;
+[[nodiscard]] int tls_link_new(struct tls *tls, bool is_initiator,
+                               struct bytes peer_name,
+                               struct tls_link **ret_link);
 void tls_link_free(struct tls_link *link); /* NULL is allowed */
 
 /* Before the first byte, on the side that was dialled: the client needs no
@@ -26,14 +27,14 @@ void tls_link_ask_no_certificate(struct tls_link *link);
 
 /* Gives what the socket had; tls_link_open() must follow until it has no more.
  * ERR_NOMEM. */
-int tls_link_feed(struct tls_link *link, struct bytes sealed) MUST_USE;
+[[nodiscard]] int tls_link_feed(struct tls_link *link, struct bytes sealed);
 
 /* Returns the next plain bytes; 0 and none if it needs more input. ERR_CLOSED:
  * the peer has closed the connection in order. ERR_REFUSED, ERR_MALFORMED: the
  * connection has failed, tls_link_failure() has the reason, and tls_link_take()
  * the alert for the peer. */
-int tls_link_open(struct tls_link *link, uint8_t *room, size_t room_size,
-                  size_t *ret_size) MUST_USE;
+[[nodiscard]] int tls_link_open(struct tls_link *link, uint8_t *room,
+                                size_t room_size, size_t *ret_size);
 
 /* Returns whether the TLS handshake is finished and the peer's certificate
  * verified. */
@@ -44,8 +45,8 @@ const char *tls_link_failure(const struct tls_link *link);
 
 /* Encrypts plain bytes, and returns how many were used: none before the link is
  * ready. ERR_MALFORMED: the connection has failed. */
-int tls_link_seal(struct tls_link *link, struct bytes plain,
-                  size_t *ret_taken) MUST_USE;
+[[nodiscard]] int tls_link_seal(struct tls_link *link, struct bytes plain,
+                                size_t *ret_taken);
 
 /* Appends the bytes to be sent. */
 void tls_link_take(struct tls_link *link, struct buf *out);

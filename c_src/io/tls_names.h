@@ -8,7 +8,6 @@
 #ifndef QUORATE_IO_TLS_NAMES_H
 #define QUORATE_IO_TLS_NAMES_H
 
-#include "base/attr.h"
 #include "base/bytes.h"
 
 #include <openssl/x509.h>
@@ -17,7 +16,7 @@
 /* Returns whether a node with this certificate may have the name: it is one of
  * the e-mail addresses, or the name of a command that uses the certificate.
  * Without e-mail addresses its host must be in the certificate. */
-bool tls_names_allow(X509 *certificate, struct bytes node_name) MUST_USE;
+[[nodiscard]] bool tls_names_allow(X509 *certificate, struct bytes node_name);
 
 /* Returns the role with the fewest rights that the certificate names, a static
  * text; "client" if one of the roles is unknown, "" if there is none. */

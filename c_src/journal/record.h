@@ -17,7 +17,6 @@
 #ifndef QUORATE_JOURNAL_RECORD_H
 #define QUORATE_JOURNAL_RECORD_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
 
@@ -163,16 +162,16 @@ void journal_record_encode(struct buf *buf,
  * are borrowed, and fields that the type doesn't have are 0. 0; ERR_TRUNCATED
  * (its end is missing), ERR_CORRUPT (wrong checksum), ERR_UNSUPPORTED (unknown
  * type), ERR_MALFORMED. */
-int journal_record_read(uint16_t version, struct bytes bytes,
-                        struct journal_record *ret_record,
-                        size_t *ret_size) MUST_USE;
+[[nodiscard]] int journal_record_read(uint16_t version, struct bytes bytes,
+                                      struct journal_record *ret_record,
+                                      size_t *ret_size);
 
 /* Appends the head of a file, before its OPEN. */
 void journal_file_head(struct buf *buf);
 
 /* Checks the head of a file, and returns its version: 0; ERR_TRUNCATED,
  * ERR_MALFORMED (another kind of file), ERR_UNSUPPORTED (unknown version). */
-int journal_file_check(struct bytes bytes, uint16_t *ret_version) MUST_USE;
+[[nodiscard]] int journal_file_check(struct bytes bytes, uint16_t *ret_version);
 
 /* Returns whether a type has the field at this position of JOURNAL_FIELDS. */
 bool journal_has_field(enum journal_type type, unsigned field);

@@ -6,34 +6,33 @@
 #ifndef QUORATE_JSON_JSON_H
 #define QUORATE_JSON_JSON_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "etf/reader.h"
 
 /* Appends a validated raw term. Returns 0, or an error of the reader or the
  * buffer; `text` is then incomplete. */
-int json_put_term(struct buf *text, struct bytes raw) MUST_USE;
+[[nodiscard]] int json_put_term(struct buf *text, struct bytes raw);
 
 /* As json_put_term(), for the reason of a failure. Only Elixir knows which
  * fields of a struct are secret, so just its name appears, and the message of
  * an exception. Elixir's own exceptions are whole, apart from the structs in
  * them. json_put_term() does that within {failed | start_failed, _}. */
-int json_put_reason(struct buf *text, struct bytes raw) MUST_USE;
+[[nodiscard]] int json_put_reason(struct buf *text, struct bytes raw);
 
 /* As json_put_term(), with only these fields of maps, at any depth: `fields`
  * are atoms, separated by blanks. Keys that are data stay: node names, and
  * terms other than atoms. */
-int json_put_fields(struct buf *text, struct bytes raw,
-                    const char *fields) MUST_USE;
+[[nodiscard]] int json_put_fields(struct buf *text, struct bytes raw,
+                                  const char *fields);
 
 /* As json_put_term(), for the data of an application: Elixir's `nil` becomes
  * null, too, and numbers keep all their digits. json_exact.h tells whether
  * anything is lost. */
-int json_put_data(struct buf *text, struct bytes raw) MUST_USE;
+[[nodiscard]] int json_put_data(struct buf *text, struct bytes raw);
 
 /* As json_put_data(), but binaries that are not UTF-8 are in Base64. */
-int json_put_exact(struct buf *text, struct bytes raw) MUST_USE;
+[[nodiscard]] int json_put_exact(struct buf *text, struct bytes raw);
 
 /* Appends a string with quotes. Invalid UTF-8 is read as Latin-1. Characters
  * that control a terminal are escaped. */
@@ -41,6 +40,6 @@ void json_put_string(struct buf *text, struct bytes bytes);
 
 /* Appends a term as readable text without quotes, and skips it. ERR_BADARG: a
  * list, tuple or map. */
-int json_put_plain(struct buf *text, struct etf_reader *reader) MUST_USE;
+[[nodiscard]] int json_put_plain(struct buf *text, struct etf_reader *reader);
 
 #endif

@@ -5,7 +5,6 @@
 #ifndef QUORATE_JSON_JSON_EXACT_H
 #define QUORATE_JSON_JSON_EXACT_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "etf/reader.h"
@@ -34,7 +33,7 @@ struct json_binaries {
  * "a pid"; NULL: there is none. Atoms as strings, tuples as arrays, and numbers
  * as keys are no loss, unless two keys of a map become the same. Adds to
  * `seen`. */
-const char *json_find_loss(struct bytes raw,
-                           struct json_binaries *seen) MUST_USE;
+[[nodiscard]] const char *json_find_loss(struct bytes raw,
+                                         struct json_binaries *seen);
 
 #endif

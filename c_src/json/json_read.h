@@ -6,7 +6,6 @@
 #ifndef QUORATE_JSON_JSON_READ_H
 #define QUORATE_JSON_JSON_READ_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
 
@@ -17,7 +16,7 @@ struct json_reader {
 
 /* Reads one value, and appends it as a raw term. Equal keys of an object are
  * not detected. ERR_MALFORMED, or an error of the buffer. */
-int json_read_value(struct json_reader *reader, struct buf *term) MUST_USE;
+[[nodiscard]] int json_read_value(struct json_reader *reader, struct buf *term);
 
 /* Skips blanks and comments. Returns whether the text has ended. */
 bool json_read_end(struct json_reader *reader);

@@ -79,5 +79,5 @@ void heaviest_read_term(struct bytes raw, struct heaviest_lists *lists)
         keys[i] =
             (struct term_key){kind_names[i], AS_CALL(read_rows, &lists->of[i])};
     }
-    (void)!TERM_MATCH(raw, AS_MAP(keys)); /* rows before an error count */
+    (void)TERM_MATCH(raw, AS_MAP(keys)); /* rows before an error count */
 }

@@ -33,7 +33,7 @@ struct history {
 };
 
 /* ERR_LIMIT: too many rows have `is_main`; ERR_NOMEM. */
-int history_init(struct history *history, metrics_parts parts) MUST_USE;
+[[nodiscard]] int history_init(struct history *history, metrics_parts parts);
 void history_close(struct history *history);
 
 /* Returns the time of the next point; 0: now. */

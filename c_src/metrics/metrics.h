@@ -11,7 +11,6 @@
 #ifndef QUORATE_METRICS_METRICS_H
 #define QUORATE_METRICS_METRICS_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "metrics/histogram.h"
@@ -80,7 +79,7 @@ typedef const struct metric *const metrics_parts[];
 
 /* Checks all rows. Must be called once, at the start. ERR_BADARG, with a line
  * in `error`. */
-int metrics_check(metrics_parts parts, struct buf *error) MUST_USE;
+[[nodiscard]] int metrics_check(metrics_parts parts, struct buf *error);
 
 /* Writes all metrics in the text format of Prometheus, version 0.0.4. */
 #define METRICS_CONTENT_TYPE "text/plain; version=0.0.4; charset=utf-8"

@@ -54,12 +54,13 @@ struct lifecycle {
 
 /* The steps of member_run(). The settings must live as long as the node. NULL:
  * no memory. */
-struct node *member_new(const struct settings *settings) MUST_USE;
+[[nodiscard]] struct node *member_new(const struct settings *settings);
 
 /* Restores the data from disk, and listens. Afterwards the loop calls `turn`
  * with the node after the input of each turn, and `turn` calls member_turn().
  * On error appends a sentence. */
-int member_open(struct node *node, loop_cb *turn, struct buf *error) MUST_USE;
+[[nodiscard]] int member_open(struct node *node, loop_cb *turn,
+                              struct buf *error);
 void member_turn(struct node *node);
 
 /* Closes a member that was opened or not. */

@@ -8,7 +8,6 @@
 #ifndef QUORATE_OUTBOUND_LIBCURL_H
 #define QUORATE_OUTBOUND_LIBCURL_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 
 #define HAS_LIBCURL 0
@@ -24,7 +23,7 @@
 
 /* Loads and initializes libcurl, once. 0; or ERR_UNSUPPORTED, and `error` gets
  * a sentence with the package to install. */
-int libcurl_load(struct buf *error) MUST_USE;
+[[nodiscard]] int libcurl_load(struct buf *error);
 
 #if HAS_LIBCURL
 
@@ -70,7 +69,8 @@ extern struct libcurl libcurl;
  * http and https, no redirects, no signals, no proxy for the loopback, no wait
  * for a name lookup that has timed out, and our user agent. 0, ERR_NOMEM, or
  * ERR_BADARG with a sentence in `error` that doesn't contain the URL. */
-int libcurl_set_url(CURL *easy, const char *url, struct buf *error) MUST_USE;
+[[nodiscard]] int libcurl_set_url(CURL *easy, const char *url,
+                                  struct buf *error);
 
 #endif
 #endif

@@ -9,7 +9,6 @@
 #ifndef QUORATE_OUTBOUND_SENDER_H
 #define QUORATE_OUTBOUND_SENDER_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
 
@@ -61,13 +60,13 @@ struct sender_state {
 };
 
 /* Checks a configuration and loads libcurl, as sender_new() does. */
-int sender_check(const struct sender_config *config,
-                 struct buf *error) MUST_USE;
+[[nodiscard]] int sender_check(const struct sender_config *config,
+                               struct buf *error);
 
 /* 0, ERR_NOMEM; or with a sentence in `error`: ERR_BADARG, and ERR_UNSUPPORTED
  * without libcurl. */
-int sender_new(const struct sender_config *config, struct sender **ret_sender,
-               struct buf *error) MUST_USE;
+[[nodiscard]] int sender_new(const struct sender_config *config,
+                             struct sender **ret_sender, struct buf *error);
 
 /* Aborts the request under way and discards the queue, without waiting for the
  * receiver. NULL is allowed. */
@@ -75,7 +74,7 @@ void sender_free(struct sender *sender);
 
 /* Queues a request with a copy of `body`. 0; ERR_BUSY (the queue is full) and
  * ERR_NOMEM count as dropped. */
-int sender_send(struct sender *sender, struct bytes body) MUST_USE;
+[[nodiscard]] int sender_send(struct sender *sender, struct bytes body);
 
 /* Copies the state. It takes a lock that is never held during I/O. */
 void sender_get_state(const struct sender *sender,

@@ -26,7 +26,6 @@
 #ifndef QUORATE_PKI_PKI_H
 #define QUORATE_PKI_PKI_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
 
@@ -51,11 +50,12 @@ struct pki_authority {
 
 /* Creates the authority of a cluster. ERR_EXISTS: there is one already, and
  * nothing was changed. */
-int pki_init(const struct pki_authority *authority, struct buf *error) MUST_USE;
+[[nodiscard]] int pki_init(const struct pki_authority *authority,
+                           struct buf *error);
 
 /* Checks a node's name, which becomes part of certificates and the name of a
  * directory. ERR_BADARG. */
-int pki_check_node(const char *name, struct buf *error) MUST_USE;
+[[nodiscard]] int pki_check_node(const char *name, struct buf *error);
 
 struct pki_node {
     const char *dir;         /* of the authority */
@@ -71,8 +71,8 @@ struct pki_node {
 /* Creates the key and the certificate of a node, and `ssl_dist.conf` for
  * Erlang's -ssl_dist_optfile, whose text is appended to `conf`. ERR_EXISTS:
  * there is a certificate already, without `force`; nothing was changed. */
-int pki_issue(const struct pki_node *node, struct buf *conf,
-              struct buf *error) MUST_USE;
+[[nodiscard]] int pki_issue(const struct pki_node *node, struct buf *conf,
+                            struct buf *error);
 
 /* Returns whether a node's name ends with an IP address. Erlang/OTP 25 accepts
  * no certificate for such a name. */
@@ -99,8 +99,8 @@ enum pki_validity pki_validity_at(const struct pki_certificate *certificate,
 /* Calls `each` for the certificates in a PEM file or a directory: a node's own,
  * or that of an authority and those of its nodes, sorted by name. The
  * certificate is borrowed until `each` returns. */
-int pki_show(const char *path, struct buf *error, void *arg,
-             void (*each)(void *arg,
-                          const struct pki_certificate *certificate)) MUST_USE;
+[[nodiscard]] int
+pki_show(const char *path, struct buf *error, void *arg,
+         void (*each)(void *arg, const struct pki_certificate *certificate));
 
 #endif

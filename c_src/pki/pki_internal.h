@@ -16,21 +16,21 @@ enum {
 /* --- pki_names.c ---------------------------------------------------------- */
 
 /* Check the name of a cluster, or a role. ERR_BADARG. */
-int pki_check_cluster(const char *cluster, struct buf *error) MUST_USE;
-int pki_check_role(const char *role, struct buf *error) MUST_USE;
+[[nodiscard]] int pki_check_cluster(const char *cluster, struct buf *error);
+[[nodiscard]] int pki_check_role(const char *role, struct buf *error);
 
 /* Returns the alternative names of a node whose name was checked. */
-int pki_make_sans(const struct pki_node *node, GENERAL_NAMES **ret_sans,
-                  struct buf *error) MUST_USE;
+[[nodiscard]] int pki_make_sans(const struct pki_node *node,
+                                GENERAL_NAMES **ret_sans, struct buf *error);
 
 /* --- pki_make.c ----------------------------------------------------------- */
 
 /* Creates a key. ERR_NOMEM. */
-int pki_make_key(EVP_PKEY **ret_key) MUST_USE;
+[[nodiscard]] int pki_make_key(EVP_PKEY **ret_key);
 
 /* Creates the certificate of an authority for its own key. ERR_NOMEM. */
-int pki_make_authority(const char *cluster, uint32_t days, EVP_PKEY *key,
-                       X509 **ret_certificate) MUST_USE;
+[[nodiscard]] int pki_make_authority(const char *cluster, uint32_t days,
+                                     EVP_PKEY *key, X509 **ret_certificate);
 
 struct pki_signer {
     X509 *certificate;
@@ -38,30 +38,33 @@ struct pki_signer {
 };
 
 /* Creates the certificate for a node's key. ERR_NOMEM. */
-int pki_make_node(const struct pki_signer *signer, const struct pki_node *node,
-                  const GENERAL_NAMES *sans, EVP_PKEY *key,
-                  X509 **ret_certificate) MUST_USE;
+[[nodiscard]] int pki_make_node(const struct pki_signer *signer,
+                                const struct pki_node *node,
+                                const GENERAL_NAMES *sans, EVP_PKEY *key,
+                                X509 **ret_certificate);
 
 /* --- pki_files.c ---------------------------------------------------------- */
 
 /* Writes DIR/FILE into PATH_MAX bytes. ERR_BADARG: too long, with a line in
  * `error`. */
-int pki_path(const char *dir, const char *file, char *ret_path,
-             struct buf *error) MUST_USE;
+[[nodiscard]] int pki_path(const char *dir, const char *file, char *ret_path,
+                           struct buf *error);
 
 /* Creates the directory if needed, and locks it until pki_unlock_dir(). Refuses
  * a directory that others may write to. */
-int pki_lock_dir(const char *dir, int *ret_fd, struct buf *error) MUST_USE;
+[[nodiscard]] int pki_lock_dir(const char *dir, int *ret_fd, struct buf *error);
 void pki_unlock_dir(int fd);
 
-int pki_write_key(const char *path, EVP_PKEY *key, struct buf *error) MUST_USE;
-int pki_write_certificate(const char *path, X509 *certificate,
-                          struct buf *error) MUST_USE;
-int pki_read_key(const char *path, EVP_PKEY **ret_key,
-                 struct buf *error) MUST_USE;
+[[nodiscard]] int pki_write_key(const char *path, EVP_PKEY *key,
+                                struct buf *error);
+[[nodiscard]] int pki_write_certificate(const char *path, X509 *certificate,
+                                        struct buf *error);
+[[nodiscard]] int pki_read_key(const char *path, EVP_PKEY **ret_key,
+                               struct buf *error);
 
 /* Reads a file into memory for OpenSSL. */
-int pki_read_pem(const char *path, BIO **ret_bio, struct buf *error) MUST_USE;
+[[nodiscard]] int pki_read_pem(const char *path, BIO **ret_bio,
+                               struct buf *error);
 
 /* Appends "cannot WHAT PATH: why", and returns `err`. */
 int pki_fail(struct buf *error, int err, const char *what, const char *path);

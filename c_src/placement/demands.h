@@ -15,7 +15,6 @@
 #ifndef QUORATE_PLACEMENT_DEMANDS_H
 #define QUORATE_PLACEMENT_DEMANDS_H
 
-#include "base/attr.h"
 #include "base/bytes.h"
 #include "placement/constraints.h"
 
@@ -48,7 +47,7 @@ struct demands {
 /* Reads the map. ERR_BADARG: `*ret_wrong` is the key, a raw term, whose value
  * is not allowed or contradicts another one; empty: the term is not a map. An
  * unknown key is ERR_NOT_FOUND. */
-int demands_read(struct bytes raw, struct demands *ret_demands,
-                 struct bytes *ret_wrong) MUST_USE;
+[[nodiscard]] int demands_read(struct bytes raw, struct demands *ret_demands,
+                               struct bytes *ret_wrong);
 
 #endif

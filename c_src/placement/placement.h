@@ -23,7 +23,6 @@
 #ifndef QUORATE_PLACEMENT_PLACEMENT_H
 #define QUORATE_PLACEMENT_PLACEMENT_H
 
-#include "base/attr.h"
 #include "base/bytes.h"
 #include "base/rng.h"
 
@@ -121,9 +120,9 @@ struct placement_workers;
 
 /* Returns in `ret_index` the worker for a request: 0, ERR_NO_CAPACITY, or
  * ERR_NOMEM. Uses `rng` only if there is one. */
-int placement_choose(struct placement_workers *workers,
-                     const struct placement_request *request, struct rng *rng,
-                     size_t *ret_index) MUST_USE;
+[[nodiscard]] int placement_choose(struct placement_workers *workers,
+                                   const struct placement_request *request,
+                                   struct rng *rng, size_t *ret_index);
 
 /* Chooses `count` of the members as replicas for a sandbox, by rendezvous
  * hashing (Thaler and Ravishankar 1998) of (id, member). Fills `ret_chosen`. */

@@ -30,13 +30,13 @@ void placement_places_close(struct placement_places *places);
 /* Makes room for this many workers. To be called before the table of workers
  * gets as many rows. Sets that were found earlier are no longer valid.
  * ERR_NOMEM. */
-int placement_places_resize(struct placement_places *places,
-                            size_t worker_count) MUST_USE;
+[[nodiscard]] int placement_places_resize(struct placement_places *places,
+                                          size_t worker_count);
 
 /* Counts one more, or one less, at a worker. ERR_NOMEM, ERR_LIMIT: nothing has
  * changed. What isn't there isn't removed. */
-int placement_places_add(struct placement_places *places, struct bytes name,
-                         uint32_t worker) MUST_USE;
+[[nodiscard]] int placement_places_add(struct placement_places *places,
+                                       struct bytes name, uint32_t worker);
 void placement_places_remove(struct placement_places *places, struct bytes name,
                              uint32_t worker);
 

@@ -127,9 +127,9 @@ void planner_joined(struct planner *planner);
 
 /* Begins a plan. The rows of the table must keep their numbers until its end,
  * and as long as moves are under way. ERR_NOMEM. */
-int planner_begin(struct planner *planner,
-                  const struct placement_workers *workers,
-                  uint64_t now_ms) MUST_USE;
+[[nodiscard]] int planner_begin(struct planner *planner,
+                                const struct placement_workers *workers,
+                                uint64_t now_ms);
 
 /* Returns the worker whose sandboxes are to be offered next. False: the plan is
  * complete. */

@@ -39,13 +39,13 @@ struct placement_decision {
 /* Reads a record. ERR_MALFORMED, ERR_TRUNCATED, ERR_UNSUPPORTED: of a newer
  * version; ERR_NOMEM. After an error there is nothing to close. The structure
  * must not be moved. */
-int placement_decision_open(struct placement_decision *decision,
-                            struct bytes record) MUST_USE;
+[[nodiscard]] int placement_decision_open(struct placement_decision *decision,
+                                          struct bytes record);
 void placement_decision_close(struct placement_decision *decision);
 
 /* Computes the choice again: SIZE_MAX: none. The rows of `workers` then have
  * verdicts and scores, and explain.h has the terms. ERR_NOMEM. */
-int placement_decision_repeat(struct placement_decision *decision,
-                              size_t *ret_chosen) MUST_USE;
+[[nodiscard]] int placement_decision_repeat(struct placement_decision *decision,
+                                            size_t *ret_chosen);
 
 #endif

@@ -11,8 +11,9 @@ enum { PLACEMENT_SIZES_MAX = 32 }; /* remembered */
 
 /* Returns the current scores of all workers, PLACEMENT_BLOCK for each block; or
  * NULL: no memory. They are valid until the next call. */
-const int32_t *placement_scores_for(struct placement_workers *workers,
-                                    const struct placement_size *size) MUST_USE;
+[[nodiscard]] const int32_t *
+placement_scores_for(struct placement_workers *workers,
+                     const struct placement_size *size);
 
 /* Returns room for as many scores, which a search may change. Valid after
  * placement_scores_for() has returned some. */

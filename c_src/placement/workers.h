@@ -68,8 +68,8 @@ void placement_workers_close(struct placement_workers *workers);
 
 /* Changes the number of rows. New ones are not ready. ERR_NOMEM: nothing has
  * changed. */
-int placement_workers_resize(struct placement_workers *workers,
-                             size_t count) MUST_USE;
+[[nodiscard]] int placement_workers_resize(struct placement_workers *workers,
+                                           size_t count);
 
 /* Copies the metrics of a worker into a row. Results are ignored. */
 void placement_workers_set(struct placement_workers *workers, size_t index,

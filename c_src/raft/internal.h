@@ -23,7 +23,6 @@
 #ifndef QUORATE_RAFT_INTERNAL_H
 #define QUORATE_RAFT_INTERNAL_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/rng.h"
 #include "consensus/membership.h"
@@ -241,7 +240,7 @@ bool raft_is_hard_pending(const struct raft *raft);
  * the network. */
 uint64_t raft_timeout_ms(const struct raft *raft);
 void raft_note_gap(struct raft *raft, uint64_t since_ms);
-int raft_reserve(struct raft *raft, size_t count, size_t size) MUST_USE;
+[[nodiscard]] int raft_reserve(struct raft *raft, size_t count, size_t size);
 void raft_append(struct raft *raft, uint64_t term, enum raft_entry_type type,
                  struct bytes data);
 /* Queues an answer until the term and the vote are on disk. Each receiver has
@@ -262,19 +261,20 @@ struct membership configuration_find(const struct raft *raft, uint64_t last);
 bool configuration_can_campaign(const struct raft *raft);
 
 /* change.c */
-int change_begin(struct raft *raft, const struct membership *target) MUST_USE;
+[[nodiscard]] int change_begin(struct raft *raft,
+                               const struct membership *target);
 void change_advance(struct raft *raft); /* at the end of a leader's step */
 void change_abandon(struct raft *raft); /* when it stops leading */
 
 /* leadership_transfer.c */
-int leadership_transfer_begin(struct raft *raft, uint64_t to) MUST_USE;
+[[nodiscard]] int leadership_transfer_begin(struct raft *raft, uint64_t to);
 /* At the end of a leader's step. */
 void leadership_transfer_advance(struct raft *raft);
 void leadership_transfer_abandon(struct raft *raft);
 /* Before the leader steps down. */
 void leadership_transfer_at_end(struct raft *raft);
-int leadership_transfer_handle(struct raft *raft, uint64_t from,
-                               const struct message *message) MUST_USE;
+[[nodiscard]] int leadership_transfer_handle(struct raft *raft, uint64_t from,
+                                             const struct message *message);
 
 /* quorum.c */
 enum quorum_of {
@@ -331,8 +331,8 @@ bool lapse_examine(struct raft *raft, struct peer *peer,
 void lapse_tick(struct raft *raft, struct peer *peer); /* asks again */
 
 /* follower.c */
-int follower_handle_append(struct raft *raft, uint64_t from,
-                           const struct message *message) MUST_USE;
+[[nodiscard]] int follower_handle_append(struct raft *raft, uint64_t from,
+                                         const struct message *message);
 void follower_persisted(struct raft *raft);
 void follower_send_ack(struct raft *raft);
 
@@ -345,8 +345,8 @@ void follower_refuse_stale(struct raft *raft, uint64_t from);
 
 /* snapshot.c */
 void snapshot_taken(struct raft *raft, uint64_t index, uint64_t size);
-int snapshot_handle_chunk(struct raft *raft, uint64_t from,
-                          const struct message *message) MUST_USE;
+[[nodiscard]] int snapshot_handle_chunk(struct raft *raft, uint64_t from,
+                                        const struct message *message);
 void snapshot_chunk_stored(struct raft *raft, uint64_t transfer,
                            uint64_t offset);
 void snapshot_stored(struct raft *raft, uint64_t transfer);
@@ -361,7 +361,7 @@ void snapshot_handle_reply(struct raft *raft, struct peer *from,
 void snapshot_lost(struct raft *raft, uint64_t to, uint64_t index);
 
 /* read.c */
-int read_add(struct raft *raft, uint64_t read_id) MUST_USE;
+[[nodiscard]] int read_add(struct raft *raft, uint64_t read_id);
 void read_advance(struct raft *raft);
 void read_tick(struct raft *raft); /* leader: answers confirmed reads */
 void read_fail_all(struct raft *raft);
@@ -378,13 +378,14 @@ void outbox_begin_step(struct raft *raft, bool is_idle);
 bool outbox_put(struct raft *raft, uint64_t to, const struct message *message);
 /* Queues an append with the entries from message->index + 1 on: as many as fit
  * in `limit` bytes, at least one. Sets entry_count. False: not queued. */
-bool outbox_put_append(struct raft *raft, uint64_t to, struct message *message,
-                       size_t limit, uint32_t *ret_size) MUST_USE;
+[[nodiscard]] bool outbox_put_append(struct raft *raft, uint64_t to,
+                                     struct message *message, size_t limit,
+                                     uint32_t *ret_size);
 void outbox_put_empty(struct raft *raft, struct peer *peer);
 /* Queues the header for the next `size` bytes of a peer's snapshot. False: no
  * room. */
-bool outbox_put_chunk(struct raft *raft, const struct peer *peer,
-                      uint32_t size) MUST_USE;
+[[nodiscard]] bool outbox_put_chunk(struct raft *raft, const struct peer *peer,
+                                    uint32_t size);
 void outbox_end_step(struct raft *raft, struct raft_effects *effects);
 
 #endif

@@ -12,7 +12,6 @@
 #ifndef QUORATE_RAFT_LOG_H
 #define QUORATE_RAFT_LOG_H
 
-#include "base/attr.h"
 #include "base/bytes.h"
 #include "raft/raft.h"
 
@@ -47,7 +46,7 @@ void log_close(struct log *log);
 
 /* Reserves room for log_append() of `count` entries with `size` bytes in all,
  * even after a log_truncate(). ERR_NOMEM. */
-int log_reserve(struct log *log, size_t count, size_t size) MUST_USE;
+[[nodiscard]] int log_reserve(struct log *log, size_t count, size_t size);
 
 /* Appends a copy of `data`. The caller has reserved the room. */
 void log_append(struct log *log, uint64_t term, enum raft_entry_type type,

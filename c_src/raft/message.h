@@ -21,7 +21,6 @@
 #ifndef QUORATE_RAFT_MESSAGE_H
 #define QUORATE_RAFT_MESSAGE_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "raft/raft.h"
@@ -84,10 +83,12 @@ void message_put_entry(struct buf *buf, const struct raft_entry *entry);
 
 /* Decodes a message, which borrows from `bytes`, and checks its entries: terms
  * never decrease, and sizes are within the limits. 0 or ERR_MALFORMED. */
-int message_decode(struct bytes bytes, struct message *ret_message) MUST_USE;
+[[nodiscard]] int message_decode(struct bytes bytes,
+                                 struct message *ret_message);
 
 /* Checks the data of an entry of this type. 0 or ERR_MALFORMED. */
-int message_check_entry(enum raft_entry_type type, struct bytes data) MUST_USE;
+[[nodiscard]] int message_check_entry(enum raft_entry_type type,
+                                      struct bytes data);
 
 /* Reads the next entry of a decoded message. The caller sets `entry->index`. */
 void message_next_entry(struct cursor *cursor, struct raft_entry *ret_entry);

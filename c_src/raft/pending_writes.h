@@ -5,8 +5,6 @@
 #ifndef QUORATE_RAFT_PENDING_WRITES_H
 #define QUORATE_RAFT_PENDING_WRITES_H
 
-#include "base/attr.h"
-
 #include <stddef.h>
 #include <stdint.h>
 
@@ -31,7 +29,7 @@ void pending_writes_init(struct pending_writes *writes, uint64_t index);
 void pending_writes_close(struct pending_writes *writes);
 
 /* Reserves room for one more write. ERR_NOMEM. */
-int pending_writes_reserve(struct pending_writes *writes) MUST_USE;
+[[nodiscard]] int pending_writes_reserve(struct pending_writes *writes);
 
 /* Voids all entries, and counts those up to `index` as on disk. */
 void pending_writes_reset(struct pending_writes *writes, uint64_t index);

@@ -19,7 +19,6 @@
 #ifndef QUORATE_RAFT_RAFT_H
 #define QUORATE_RAFT_RAFT_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "consensus/membership.h"
@@ -222,9 +221,9 @@ struct raft_effects {
 /* Creates a core. Checks the configuration (ERR_BADARG) and the recovered log
  * (ERR_CORRUPT). The caller frees it with raft_free(). `now_ms` starts the
  * clock. */
-int raft_new(const struct raft_config *config,
-             const struct raft_recovered *recovered, uint64_t now_ms,
-             struct raft **ret_raft) MUST_USE;
+[[nodiscard]] int raft_new(const struct raft_config *config,
+                           const struct raft_recovered *recovered,
+                           uint64_t now_ms, struct raft **ret_raft);
 void raft_free(struct raft *raft);
 
 /* Handles one event. 0, or ERR_NOT_LEADER, ERR_BUSY (PROPOSE, READ, CHANGE,
@@ -232,8 +231,8 @@ void raft_free(struct raft *raft);
  * ERR_LIMIT (PROPOSE: too big; CHANGE: too many learners), ERR_BADARG (CHANGE),
  * ERR_NOT_FOUND (HANDOVER: no such voter), ERR_NOMEM. After an error nothing
  * has changed, and `effects` is empty. */
-int raft_step(struct raft *raft, const struct raft_event *event,
-              struct raft_effects *effects) MUST_USE;
+[[nodiscard]] int raft_step(struct raft *raft, const struct raft_event *event,
+                            struct raft_effects *effects);
 
 /* Returns when to send the next RAFT_TICK; UINT64_MAX: never. */
 uint64_t raft_deadline_ms(const struct raft *raft);
@@ -253,8 +252,8 @@ uint64_t raft_first_index(const struct raft *raft); /* first one in the log */
  * `index` (the caller sets its size). ERR_NOT_FOUND if `index` is above the
  * commit index, not above the existing snapshot, or from before this member
  * joined. */
-int raft_snapshot_at(const struct raft *raft, uint64_t index,
-                     struct raft_snapshot *ret_snapshot) MUST_USE;
+[[nodiscard]] int raft_snapshot_at(const struct raft *raft, uint64_t index,
+                                   struct raft_snapshot *ret_snapshot);
 
 /* Returns the newest snapshot that the core knows; index 0: none. */
 const struct raft_snapshot *raft_snapshot(const struct raft *raft);
@@ -296,7 +295,7 @@ uint64_t raft_term_at(const struct raft *raft, uint64_t index);
 
 /* Returns the entry at `index` (first..last), borrowed until the next step;
  * ERR_NOT_FOUND. */
-int raft_entry_get(const struct raft *raft, uint64_t index,
-                   struct raft_entry *ret_entry) MUST_USE;
+[[nodiscard]] int raft_entry_get(const struct raft *raft, uint64_t index,
+                                 struct raft_entry *ret_entry);
 
 #endif

@@ -22,7 +22,7 @@ struct evicted_walk {
     void *arg;
 };
 
-int evicted_walk(const struct evicted_walk *walk) MUST_USE;
+[[nodiscard]] int evicted_walk(const struct evicted_walk *walk);
 
 /* Returns whether a directory has missed tombstones that another directory has
  * dropped. A holder has then gone back in time. Its entries don't count. */
@@ -31,7 +31,8 @@ bool evicted_walk_is_stale(const struct evicted_walk *walk,
 
 /* Finds the newest item of an id in the stores, which borrows from `item`.
  * ERR_NOT_FOUND, or an error of a store. */
-int evicted_walk_find(const struct evicted_walk *walk, struct bytes id,
-                      struct buf *item, struct entry *ret_entry) MUST_USE;
+[[nodiscard]] int evicted_walk_find(const struct evicted_walk *walk,
+                                    struct bytes id, struct buf *item,
+                                    struct entry *ret_entry);
 
 #endif

@@ -4,7 +4,6 @@
 #ifndef QUORATE_RECOVERY_RECOVER_H
 #define QUORATE_RECOVERY_RECOVER_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "recovery/evicted_walk.h"
 #include "recovery/survivor.h"
@@ -44,8 +43,8 @@ enum recover_find {
 
 /* Opens the directories. Errors are those of survivor_open(); ERR_BADARG: they
  * don't belong together. Must be closed also after an error. */
-int recover_open(struct recover *recover, const char *const *dirs, size_t count,
-                 struct buf *error) MUST_USE;
+[[nodiscard]] int recover_open(struct recover *recover, const char *const *dirs,
+                               size_t count, struct buf *error);
 void recover_close(struct recover *recover);
 
 /* Returns whether the remaining voters can elect a leader. */
@@ -72,17 +71,19 @@ struct recover_pass {
 
 /* Visits the sandboxes, evicted or not, and the conflict copies, which have
  * reserved ids. An error has a line in `error`. */
-int recover_visit(struct recover *recover, const struct recover_pass *pass,
-                  struct buf *error) MUST_USE;
+[[nodiscard]] int recover_visit(struct recover *recover,
+                                const struct recover_pass *pass,
+                                struct buf *error);
 
 /* Returns a walk over all directories, by the log of one of them. */
 struct evicted_walk recover_walk(struct recover *recover, struct survivor *log);
 
 /* Calls `visit` for each state that has no entry, in the buckets whose `sums`
  * differ from the log. Elsewhere such a state is left over from a removal. */
-int recover_visit_without_entry(const struct evicted_walk *walk,
-                                void (*visit)(void *arg, struct bytes id),
-                                void *arg) MUST_USE;
+[[nodiscard]] int recover_visit_without_entry(const struct evicted_walk *walk,
+                                              void (*visit)(void *arg,
+                                                            struct bytes id),
+                                              void *arg);
 
 struct recover_request {
     const char *cluster;  /* its id, as a confirmation */
@@ -92,8 +93,8 @@ struct recover_request {
 };
 
 /* Makes the first directory the only member of a new cluster. */
-int recover_apply(struct recover *recover,
-                  const struct recover_request *request,
-                  struct buf *error) MUST_USE;
+[[nodiscard]] int recover_apply(struct recover *recover,
+                                const struct recover_request *request,
+                                struct buf *error);
 
 #endif

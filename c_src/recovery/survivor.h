@@ -5,7 +5,6 @@
 #ifndef QUORATE_RECOVERY_SURVIVOR_H
 #define QUORATE_RECOVERY_SURVIVOR_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "cluster/descriptor.h"
 #include "command/command.h"
@@ -61,8 +60,8 @@ struct survivor_state {
  * the end of the log. ERR_NOT_FOUND, ERR_IN_USE, ERR_CORRUPT, ERR_UNSUPPORTED,
  * ERR_BADARG, ERR_IO, ERR_NOMEM, with a line in `error`. Must be closed also
  * after an error. */
-int survivor_open(struct survivor *survivor, const char *dir,
-                  struct buf *error) MUST_USE;
+[[nodiscard]] int survivor_open(struct survivor *survivor, const char *dir,
+                                struct buf *error);
 void survivor_close(struct survivor *survivor);
 
 /* Compares the logs of two members by the rule for votes (Raft dissertation,
@@ -71,8 +70,9 @@ int survivor_compare(const struct survivor *a, const struct survivor *b);
 
 /* Reads a sandbox's state. Errors are those of the store. The caller closes
  * ret_state->bytes. */
-int survivor_state(struct survivor *survivor, const struct sandbox *sandbox,
-                   struct survivor_state *ret_state) MUST_USE;
+[[nodiscard]] int survivor_state(struct survivor *survivor,
+                                 const struct sandbox *sandbox,
+                                 struct survivor_state *ret_state);
 
 struct survivor_version {
     const struct sandbox *sandbox; /* given; NULL: it is left out */
@@ -82,22 +82,25 @@ struct survivor_version {
 };
 
 /* Reads and checks many states at a time, and keeps only their versions. */
-int survivor_versions(struct survivor *survivor,
-                      struct survivor_version *versions, size_t count) MUST_USE;
+[[nodiscard]] int survivor_versions(struct survivor *survivor,
+                                    struct survivor_version *versions,
+                                    size_t count);
 
 /* Lists the next records of states. The result borrows from `answer`, which the
  * caller closes. */
-int survivor_list(struct survivor *survivor, struct bytes after,
-                  struct buf *answer, struct inventory *ret_inventory) MUST_USE;
+[[nodiscard]] int survivor_list(struct survivor *survivor, struct bytes after,
+                                struct buf *answer,
+                                struct inventory *ret_inventory);
 
 /* Queues a write, so that many share an fsync. Its error is returned by a later
  * function, at the latest by survivor_await_writes(). */
-int survivor_put_state(struct survivor *survivor, const struct sandbox *sandbox,
-                       const struct survivor_state *state) MUST_USE;
-int survivor_await_writes(struct survivor *survivor) MUST_USE;
+[[nodiscard]] int survivor_put_state(struct survivor *survivor,
+                                     const struct sandbox *sandbox,
+                                     const struct survivor_state *state);
+[[nodiscard]] int survivor_await_writes(struct survivor *survivor);
 
 /* Writes to the log. Returns 0 once it is on disk. */
-int survivor_append(struct survivor *survivor,
-                    const struct raft_persist *persist) MUST_USE;
+[[nodiscard]] int survivor_append(struct survivor *survivor,
+                                  const struct raft_persist *persist);
 
 #endif

@@ -6,7 +6,6 @@
 #ifndef QUORATE_REGISTRY_ALARMS_H
 #define QUORATE_REGISTRY_ALARMS_H
 
-#include "base/attr.h"
 #include "registry/registry.h"
 
 /* The time of an alarm that only the sandbox's state knows. */
@@ -25,8 +24,8 @@ void alarms_init(struct registry *registry, uint64_t seed);
 void alarms_close(struct registry *registry);
 
 /* Gives an alarm to a sleeping sandbox that has none. ERR_NOMEM. */
-int registry_set_alarm(struct registry *registry, struct sandbox *sandbox,
-                       uint64_t at_ms) MUST_USE;
+[[nodiscard]] int registry_set_alarm(struct registry *registry,
+                                     struct sandbox *sandbox, uint64_t at_ms);
 
 /* Removes the alarm of a sandbox, if it has one. */
 void alarms_forget(struct registry *registry, struct sandbox *sandbox);

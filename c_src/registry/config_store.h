@@ -4,7 +4,6 @@
 #ifndef QUORATE_REGISTRY_CONFIG_STORE_H
 #define QUORATE_REGISTRY_CONFIG_STORE_H
 
-#include "base/attr.h"
 #include "registry/config_items.h"
 
 enum {
@@ -41,19 +40,20 @@ void config_store_close(struct config_store *store);
 /* Appends the differences that an action makes to the empty buffer `patch`.
  * ERR_BADARG: invalid items; ERR_LIMIT: the table would be too large;
  * ERR_NOMEM. */
-int config_store_plan(const struct config_store *store,
-                      enum config_action action, struct bytes items,
-                      struct buf *patch) MUST_USE;
+[[nodiscard]] int config_store_plan(const struct config_store *store,
+                                    enum config_action action,
+                                    struct bytes items, struct buf *patch);
 
 /* Applies a planned patch as a new revision. `change` gives the revision, the
  * time and the action. ERR_NOMEM. */
-int config_store_change(struct config_store *store, struct bytes patch,
-                        struct config_change change) MUST_USE;
+[[nodiscard]] int config_store_change(struct config_store *store,
+                                      struct bytes patch,
+                                      struct config_change change);
 
 /* Sets `ret_table`, which the caller closes, to the table of a revision.
  * ERR_NOT_FOUND: the history doesn't have that revision; ERR_NOMEM. */
-int config_store_at(const struct config_store *store, uint64_t revision,
-                    struct buf *ret_table) MUST_USE;
+[[nodiscard]] int config_store_at(const struct config_store *store,
+                                  uint64_t revision, struct buf *ret_table);
 
 /* Checks a store that was read from a snapshot. */
 bool config_store_is_valid(const struct config_store *store,

@@ -10,7 +10,6 @@
 #ifndef QUORATE_REGISTRY_CONFLICT_COPIES_H
 #define QUORATE_REGISTRY_CONFLICT_COPIES_H
 
-#include "base/attr.h"
 #include "base/bytes.h"
 #include "base/list.h"
 #include "registry/registry.h"
@@ -103,8 +102,9 @@ size_t registry_count_restore_copies(const struct registry *registry);
 /* Adds a copy, whose state doesn't move, in the order of the numbers. Id, about
  * and outcome of `values` are copied. ERR_NOMEM; ERR_LIMIT: there are too
  * many. */
-int registry_add_copy(struct registry *registry, const struct copy *values,
-                      struct copy **ret_copy) MUST_USE;
+[[nodiscard]] int registry_add_copy(struct registry *registry,
+                                    const struct copy *values,
+                                    struct copy **ret_copy);
 
 /* Sets the copy with which a sandbox restarts, in place of an earlier one;
  * NULL: none. */
@@ -112,7 +112,7 @@ void registry_restore_from(struct registry *registry, struct sandbox *sandbox,
                            struct copy *copy, enum copy_restore how);
 
 /* Sets the outcome of a copy. ERR_NOMEM: nothing has changed. */
-int registry_put_outcome(struct copy *copy, struct bytes outcome) MUST_USE;
+[[nodiscard]] int registry_put_outcome(struct copy *copy, struct bytes outcome);
 
 /* For replica_sets.c: the replica set of a copy; and makes `next` the one in
  * force. */

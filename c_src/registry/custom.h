@@ -6,7 +6,6 @@
 #ifndef QUORATE_REGISTRY_CUSTOM_H
 #define QUORATE_REGISTRY_CUSTOM_H
 
-#include "base/attr.h"
 #include "registry/registry.h"
 
 enum {
@@ -22,7 +21,7 @@ struct custom_needs {
 };
 
 /* Reads a raw map of atoms to amounts. ERR_BADARG. */
-int custom_read(struct bytes raw, struct custom_needs *ret_needs) MUST_USE;
+[[nodiscard]] int custom_read(struct bytes raw, struct custom_needs *ret_needs);
 
 /* Return the needs in a raw map of resources, or of options. */
 struct custom_needs custom_of_resources(struct bytes resources);

@@ -9,7 +9,6 @@
 #ifndef QUORATE_REGISTRY_ENFORCED_H
 #define QUORATE_REGISTRY_ENFORCED_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 
 enum {
@@ -38,7 +37,7 @@ void enforced_close(struct enforced *enforced);
 
 /* Checks the untrusted bytes that were appended to `table`, and finds their
  * records. ERR_MALFORMED, ERR_NOMEM. */
-int enforced_read(struct enforced *enforced) MUST_USE;
+[[nodiscard]] int enforced_read(struct enforced *enforced);
 
 bool enforced_find(const struct enforced *enforced, struct bytes id,
                    struct bytes *ret_policy);
@@ -54,9 +53,10 @@ enum enforced_change {
 /* Makes a new table with these records, which are sorted by id. The caller
  * closes `ret_next`, also after an error. ERR_NO_SPACE, never for a removal;
  * ERR_NOMEM. */
-int enforced_with(const struct enforced *enforced, enum enforced_change change,
-                  const struct enforced_record *records, size_t count,
-                  struct enforced *ret_next) MUST_USE;
+[[nodiscard]] int enforced_with(const struct enforced *enforced,
+                                enum enforced_change change,
+                                const struct enforced_record *records,
+                                size_t count, struct enforced *ret_next);
 
 /* Moves `next` to `enforced`. `next` is empty then. */
 void enforced_replace(struct enforced *enforced, struct enforced *next);

@@ -242,7 +242,7 @@ enum evicted_obstacle evicted_obstacle(const struct registry *registry,
 /* --- Changes; for command/. Errors: ERR_NOMEM ----------------------------- */
 
 /* Creates the table, in which entries below `floor` are void. */
-int evicted_open(struct registry *registry, uint64_t floor) MUST_USE;
+[[nodiscard]] int evicted_open(struct registry *registry, uint64_t floor);
 void evicted_close(struct registry *registry);
 void evicted_check(const struct registry *registry);
 
@@ -251,8 +251,9 @@ void evicted_add_set(struct registry *registry, const struct sandbox *sandbox);
 void evicted_drop_empty_sets(struct registry *registry);
 
 /* Gives a set other replicas, and ends its move. */
-int evicted_put_replicas(struct registry *registry, struct evicted_set *set,
-                         const uint64_t *replicas, uint8_t count) MUST_USE;
+[[nodiscard]] int evicted_put_replicas(struct registry *registry,
+                                       struct evicted_set *set,
+                                       const uint64_t *replicas, uint8_t count);
 
 struct tally_key {
     enum entry_store store;
@@ -262,8 +263,8 @@ struct tally_key {
 };
 
 /* Changes a tally, not below 0, and the counts of servers and replica sets. */
-int evicted_add(struct registry *registry, struct tally_key key,
-                uint32_t bucket, int64_t change) MUST_USE;
+[[nodiscard]] int evicted_add(struct registry *registry, struct tally_key key,
+                              uint32_t bucket, int64_t change);
 struct tally_key evicted_key_of(const struct evicted_tally *tally);
 
 void evicted_put_condition(struct evicted *evicted, enum entry_store store,
@@ -280,8 +281,9 @@ void evicted_fence(struct evicted *evicted, uint64_t epoch);
 void evicted_doubt(struct registry *registry, enum entry_store store,
                    uint64_t epoch);
 
-int evicted_add_removal(struct registry *registry, struct bytes id,
-                        enum entry_store store, uint64_t epoch) MUST_USE;
+[[nodiscard]] int evicted_add_removal(struct registry *registry,
+                                      struct bytes id, enum entry_store store,
+                                      uint64_t epoch);
 void evicted_drop_removal(struct registry *registry, struct removal *removal);
 
 #endif

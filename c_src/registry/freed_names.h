@@ -8,7 +8,6 @@
 #ifndef QUORATE_REGISTRY_FREED_NAMES_H
 #define QUORATE_REGISTRY_FREED_NAMES_H
 
-#include "base/attr.h"
 #include "base/bytes.h"
 
 #include <stdint.h>
@@ -49,8 +48,8 @@ void freed_names_add(struct freed_names *freed, uint64_t index, uint64_t epoch,
 
 /* Counts the rows of later entries than `index`. False: there may be others, or
  * they are too many to be told at once. */
-bool freed_names_after(const struct freed_names *freed, uint64_t index,
-                       uint32_t *ret_count) MUST_USE;
+[[nodiscard]] bool freed_names_after(const struct freed_names *freed,
+                                     uint64_t index, uint32_t *ret_count);
 
 /* Returns a row; 0 is the newest. */
 const struct freed_name *freed_names_at(const struct freed_names *freed,

@@ -7,7 +7,6 @@
 #ifndef QUORATE_REGISTRY_GROUPS_H
 #define QUORATE_REGISTRY_GROUPS_H
 
-#include "base/attr.h"
 #include "registry/registry.h"
 
 struct group_worker {
@@ -39,7 +38,8 @@ uint64_t group_count(const struct group *group, const struct worker *worker);
 
 /* For the other files of registry/. A sandbox joins the groups of its options
  * before it has a worker, and leaves them after that. ERR_NOMEM. */
-int groups_join(struct registry *registry, struct sandbox *sandbox) MUST_USE;
+[[nodiscard]] int groups_join(struct registry *registry,
+                              struct sandbox *sandbox);
 void groups_leave(struct registry *registry, struct sandbox *sandbox);
 void groups_arrive(struct registry *registry, const struct sandbox *sandbox,
                    struct worker *worker);

@@ -68,8 +68,8 @@ void kept_accept(struct evicted *evicted, uint64_t epoch);
 void kept_note_search(struct evicted *evicted, struct kept_search search);
 
 /* Adds an id, or merges `found` into its record. ERR_LIMIT, ERR_NOMEM. */
-int kept_add(struct registry *registry,
-             const struct kept_state *found) MUST_USE;
+[[nodiscard]] int kept_add(struct registry *registry,
+                           const struct kept_state *found);
 /* Does nothing if the id isn't kept. */
 void kept_drop(struct registry *registry, struct bytes id);
 

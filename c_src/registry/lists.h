@@ -3,7 +3,6 @@
 #ifndef QUORATE_REGISTRY_LISTS_H
 #define QUORATE_REGISTRY_LISTS_H
 
-#include "base/attr.h"
 #include "registry/registry.h"
 
 /* Puts what registry_restore_sandbox() and registry_restore_name() have made
@@ -11,6 +10,6 @@
  * registry_check() holds. ERR_MALFORMED: two have the same order, or one above
  * registry->list_order_last, or a worker has given away more than can be
  * counted; ERR_NOMEM. Then only registry_close() may follow. */
-int registry_join_lists(struct registry *registry) MUST_USE;
+[[nodiscard]] int registry_join_lists(struct registry *registry);
 
 #endif

@@ -14,7 +14,6 @@
 #ifndef QUORATE_REGISTRY_LOCKS_H
 #define QUORATE_REGISTRY_LOCKS_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "registry/registry.h"
 
@@ -61,8 +60,9 @@ struct lock_option lock_option_of(struct bytes options);
 
 /* Appends `present`, or no options if that is empty, with this option, and with
  * `rf` unless that is 0. Errors are those of the buffer. */
-int lock_put_options(struct bytes present, const struct lock_option *option,
-                     uint8_t rf, struct buf *out) MUST_USE;
+[[nodiscard]] int lock_put_options(struct bytes present,
+                                   const struct lock_option *option, uint8_t rf,
+                                   struct buf *out);
 
 /* Returns the `holder` of a lock that the cluster has taken itself: `nobody` if
  * it must last for its `ttl`, or `restore` if it ends with its restore. */
@@ -92,14 +92,14 @@ struct lock *registry_lock_at(const struct registry *registry, struct bytes id,
 
 /* Locks a record that is SLEEPING or FAILED, for the `ttl` in its options.
  * ERR_NOMEM. */
-int registry_take_lock(struct registry *registry, struct sandbox *sandbox,
-                       uint64_t epoch) MUST_USE;
+[[nodiscard]] int registry_take_lock(struct registry *registry,
+                                     struct sandbox *sandbox, uint64_t epoch);
 
 /* Ends a lock. The record is FAILED then, and in no list. */
 void registry_end_lock(struct registry *registry, struct sandbox *sandbox);
 
 /* For tables.c: add and remove the `struct lock` alone. ERR_NOMEM. */
-int locks_add(struct registry *registry, struct sandbox *sandbox) MUST_USE;
+[[nodiscard]] int locks_add(struct registry *registry, struct sandbox *sandbox);
 void locks_forget(struct registry *registry, const struct sandbox *sandbox);
 
 #endif

@@ -12,7 +12,6 @@
 #ifndef QUORATE_REGISTRY_MERGES_H
 #define QUORATE_REGISTRY_MERGES_H
 
-#include "base/attr.h"
 #include "base/bytes.h"
 #include "base/list.h"
 #include "base/map.h"
@@ -93,18 +92,18 @@ struct merge_source *merge_sources_find(const struct merge_sources *sources,
 
 /* Adds a source. If the table is full, the oldest refused one is forgotten;
  * ERR_LIMIT: there is none; ERR_NOMEM. */
-int merge_sources_add(struct merge_sources *sources, uint64_t cluster,
-                      uint64_t attempt,
-                      struct merge_source **ret_source) MUST_USE;
+[[nodiscard]] int merge_sources_add(struct merge_sources *sources,
+                                    uint64_t cluster, uint64_t attempt,
+                                    struct merge_source **ret_source);
 
 /* Forgets the oldest admitted source; there must be one. */
 void merge_sources_forget_oldest(struct merge_sources *sources);
 
 /* Adds a sandbox of an open source, with copies of all bytes. The source must
  * not have one of this id. ERR_LIMIT, ERR_NOMEM. */
-int merge_sources_receive(struct merge_sources *sources,
-                          struct merge_source *source,
-                          const struct merge_sandbox *values) MUST_USE;
+[[nodiscard]] int merge_sources_receive(struct merge_sources *sources,
+                                        struct merge_source *source,
+                                        const struct merge_sandbox *values);
 
 struct merge_sandbox *merge_source_sandbox(const struct merge_source *source,
                                            struct bytes id);

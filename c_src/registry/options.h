@@ -4,7 +4,6 @@
 #ifndef QUORATE_REGISTRY_OPTIONS_H
 #define QUORATE_REGISTRY_OPTIONS_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "etf/term.h"
 #include "registry/registry.h"
@@ -31,19 +30,21 @@ void options_note_chain(struct sandbox *sandbox);
 /* Appends a map with all pairs of `changes`, and those of `present` whose keys
  * it doesn't have. ERR_BADARG: `changes` is no such map; ERR_LIMIT,
  * ERR_NOMEM. */
-int options_merge(struct bytes present, struct bytes changes,
-                  struct buf *merged) MUST_USE;
+[[nodiscard]] int options_merge(struct bytes present, struct bytes changes,
+                                struct buf *merged);
 
 /* Gives a sandbox other options (copied), and what follows from them. Its mode
  * must stay the same. ERR_NOMEM. */
-int registry_change_options(struct registry *registry, struct sandbox *sandbox,
-                            struct bytes options, const struct resources *need,
-                            uint8_t priority) MUST_USE;
+[[nodiscard]] int registry_change_options(struct registry *registry,
+                                          struct sandbox *sandbox,
+                                          struct bytes options,
+                                          const struct resources *need,
+                                          uint8_t priority);
 
 void registry_free_options(struct sandbox *sandbox); /* for tables.c */
 
 /* Appends the options except `key`. Errors are those of the buffer. */
-int options_without(struct bytes options, const char *key,
-                    struct buf *rest) MUST_USE;
+[[nodiscard]] int options_without(struct bytes options, const char *key,
+                                  struct buf *rest);
 
 #endif

@@ -12,7 +12,6 @@
 #ifndef QUORATE_REGISTRY_OUTBOX_H
 #define QUORATE_REGISTRY_OUTBOX_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 
 #include <stdint.h>
@@ -71,7 +70,7 @@ static inline bool outbox_hold_is_empty(struct outbox_hold hold)
 void outbox_put_hold(struct buf *changes, struct outbox_hold hold);
 
 /* Appends the options with the hold. Errors as of options_merge(). */
-int outbox_add_hold(struct bytes options, struct outbox_hold hold,
-                    struct buf *marked) MUST_USE;
+[[nodiscard]] int outbox_add_hold(struct bytes options, struct outbox_hold hold,
+                                  struct buf *marked);
 
 #endif

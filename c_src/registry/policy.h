@@ -7,7 +7,6 @@
 #ifndef QUORATE_REGISTRY_POLICY_H
 #define QUORATE_REGISTRY_POLICY_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 
 /* A normal policy can be longer than the given one. */
@@ -21,8 +20,8 @@ struct policy_error {
 /* Initializes `ret_normal`, which the caller closes, also after an error.
  * `given` is a valid term. ERR_BADARG, with `ret_error` unless that is NULL;
  * ERR_NOMEM. */
-int policy_normalize(struct bytes given, struct buf *ret_normal,
-                     struct policy_error *ret_error) MUST_USE;
+[[nodiscard]] int policy_normalize(struct bytes given, struct buf *ret_normal,
+                                   struct policy_error *ret_error);
 
 /* Returns whether a normal policy certainly allows nothing that `outer`
  * denies. */

@@ -12,7 +12,6 @@
 #ifndef QUORATE_REGISTRY_REGISTRY_H
 #define QUORATE_REGISTRY_REGISTRY_H
 
-#include "base/attr.h"
 #include "base/bytes.h"
 #include "base/heap.h"
 #include "base/list.h"

@@ -9,7 +9,6 @@
 #ifndef QUORATE_REGISTRY_RELOCATIONS_H
 #define QUORATE_REGISTRY_RELOCATIONS_H
 
-#include "base/attr.h"
 #include "registry/registry.h"
 
 enum { REGISTRY_RELOCATIONS_MAX = 1024 };
@@ -29,8 +28,9 @@ struct relocation *registry_relocation(const struct registry *registry,
 
 /* Begins the move of a sandbox that has an owner and doesn't move yet. NULL as
  * the target: see above. ERR_LIMIT: too many move; ERR_NOMEM. */
-int registry_relocate(struct registry *registry, struct sandbox *sandbox,
-                      struct worker *target) MUST_USE;
+[[nodiscard]] int registry_relocate(struct registry *registry,
+                                    struct sandbox *sandbox,
+                                    struct worker *target);
 
 /* Ends the move, if there is one, and gives the room back. Changes of the owner
  * do this themselves. */

@@ -11,7 +11,6 @@
 #ifndef QUORATE_REGISTRY_REPLICA_SETS_H
 #define QUORATE_REGISTRY_REPLICA_SETS_H
 
-#include "base/attr.h"
 #include "base/bytes.h"
 #include "base/list.h"
 
@@ -72,24 +71,26 @@ bool registry_find_replica_set(const struct registry *registry,
 
 /* Names the next replica set of a state, in place of an earlier next one.
  * ERR_NOMEM: nothing has changed. */
-int registry_begin_move(struct registry *registry, struct bytes key,
-                        uint64_t number, const uint64_t *replicas,
-                        uint8_t count) MUST_USE;
+[[nodiscard]] int registry_begin_move(struct registry *registry,
+                                      struct bytes key, uint64_t number,
+                                      const uint64_t *replicas, uint8_t count);
 
 /* Makes the next replica set the one in force. */
 void registry_end_move(struct registry *registry, struct bytes key);
 
 /* Makes this member the only replica, if the state has replicas. ERR_NOMEM. */
-int registry_lone_replica_set(struct registry *registry, struct bytes key,
-                              uint64_t number, uint64_t member) MUST_USE;
+[[nodiscard]] int registry_lone_replica_set(struct registry *registry,
+                                            struct bytes key, uint64_t number,
+                                            uint64_t member);
 
 /* Put a member in the place of another replica of a state that isn't moving:
  * of a sandbox, and of a conflict copy. ERR_NOMEM: nothing has changed. */
-int registry_replace_replica(struct registry *registry, struct sandbox *sandbox,
-                             uint64_t from, uint64_t to) MUST_USE;
-int replica_sets_replace(struct replica_sets *replica_sets,
-                         struct replica_set replica_set, uint64_t from,
-                         uint64_t to) MUST_USE;
+[[nodiscard]] int registry_replace_replica(struct registry *registry,
+                                           struct sandbox *sandbox,
+                                           uint64_t from, uint64_t to);
+[[nodiscard]] int replica_sets_replace(struct replica_sets *replica_sets,
+                                       struct replica_set replica_set,
+                                       uint64_t from, uint64_t to);
 
 /* Whether a member is a replica in force; whether it is that or a next one. */
 bool replica_set_has(const struct replica_set *replica_set, uint64_t member);
@@ -104,8 +105,9 @@ bool replica_sets_have_members(const struct replica_sets *replica_sets);
 uint32_t registry_states_at(const struct registry *registry, uint64_t member);
 
 /* Changes the number of replicas that a sandbox asks for. ERR_NOMEM. */
-int registry_want_replicas(struct registry *registry, struct sandbox *sandbox,
-                           uint8_t wanted) MUST_USE;
+[[nodiscard]] int registry_want_replicas(struct registry *registry,
+                                         struct sandbox *sandbox,
+                                         uint8_t wanted);
 
 /* Returns the number of replicas that a sandbox asked for in its options, a raw
  * map. */
@@ -117,13 +119,13 @@ void registry_check_replica_sets(const struct registry *registry);
 /* For tables.c and conflict_copies.c: count and forget a state. ERR_NOMEM:
  * nothing has changed. The second one frees the next replica set. */
 void replica_sets_free_next(struct next_set *next); /* NULL is allowed */
-int replica_sets_add(struct replica_sets *replica_sets,
-                     const struct replica_set *replica_set) MUST_USE;
+[[nodiscard]] int replica_sets_add(struct replica_sets *replica_sets,
+                                   const struct replica_set *replica_set);
 void replica_sets_drop(struct replica_sets *replica_sets,
                        const struct replica_set *replica_set);
 /* For evicted.c: adds or subtracts states that don't move. ERR_NOMEM. */
-int replica_sets_count(struct replica_sets *replica_sets,
-                       const struct replica_set *replica_set,
-                       int64_t change) MUST_USE;
+[[nodiscard]] int replica_sets_count(struct replica_sets *replica_sets,
+                                     const struct replica_set *replica_set,
+                                     int64_t change);
 
 #endif

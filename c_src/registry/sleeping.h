@@ -10,7 +10,6 @@
 #ifndef QUORATE_REGISTRY_SLEEPING_H
 #define QUORATE_REGISTRY_SLEEPING_H
 
-#include "base/attr.h"
 #include "registry/registry.h"
 #include "registry/relocations.h"
 
@@ -19,8 +18,8 @@ enum { REGISTRY_FALLING_ASLEEP_MAX = REGISTRY_RELOCATIONS_MAX / 2 };
 
 /* Begins to put a sandbox to sleep that has an owner, and doesn't move.
  * ERR_LIMIT: too many leave their owners; ERR_NOMEM. */
-int registry_fall_asleep(struct registry *registry,
-                         struct sandbox *sandbox) MUST_USE;
+[[nodiscard]] int registry_fall_asleep(struct registry *registry,
+                                       struct sandbox *sandbox);
 
 /* Lets a sandbox that falls asleep continue instead, on any worker: its owner
  * may have begun to end it. */

@@ -49,8 +49,9 @@ const char *tree_spec_set_child(struct tree_spec *tree, struct bytes spec);
 /* Replaces the user's options by those of `true`, a map or a list. ERR_BADARG;
  * ERR_NOT_FOUND: an unknown key. `ret_key` gets the raw key, if one is wrong.
  * An omitted `durable` stays as it is. */
-int tree_spec_set_options(struct tree_spec *tree, struct bytes given,
-                          struct bytes *ret_key) MUST_USE;
+[[nodiscard]] int tree_spec_set_options(struct tree_spec *tree,
+                                        struct bytes given,
+                                        struct bytes *ret_key);
 
 /* Returns the key of a new option that contradicts `durable`, or NULL. */
 const char *tree_spec_contradiction(const struct tree_spec *tree);

@@ -59,8 +59,9 @@ struct trouble_facts registry_facts(const struct registry *registry,
 
 /* Creates or changes the record, or removes it if it has no count and no trial.
  * ERR_NOMEM, only when it is created. */
-int registry_put_facts(struct registry *registry, struct sandbox *sandbox,
-                       struct trouble_facts facts) MUST_USE;
+[[nodiscard]] int registry_put_facts(struct registry *registry,
+                                     struct sandbox *sandbox,
+                                     struct trouble_facts facts);
 
 /* Notes that a sandbox is started on its worker now. */
 void registry_note_start(struct registry *registry, struct sandbox *sandbox);

@@ -7,7 +7,6 @@
 #ifndef QUORATE_SECURITY_COOKIES_H
 #define QUORATE_SECURITY_COOKIES_H
 
-#include "base/attr.h"
 #include "base/bytes.h"
 
 #include <stddef.h>
@@ -40,19 +39,20 @@ void cookies_init(struct cookies *cookies);
 void cookies_wipe(struct cookies *cookies);
 
 /* Sets the default cookie. ERR_LIMIT: too long; nothing has changed. */
-int cookies_set_default(struct cookies *cookies, struct bytes cookie) MUST_USE;
+[[nodiscard]] int cookies_set_default(struct cookies *cookies,
+                                      struct bytes cookie);
 
 /* Appends a row. ERR_LIMIT: too many, or too long; nothing has changed. */
-int cookies_add(struct cookies *cookies, struct bytes pattern,
-                struct bytes cookie) MUST_USE;
+[[nodiscard]] int cookies_add(struct cookies *cookies, struct bytes pattern,
+                              struct bytes cookie);
 
 /* Returns the cookie for a peer, borrowed until the next change. */
 struct bytes cookies_find(const struct cookies *cookies, struct bytes name);
 
 /* Gives the last row its alternate cookie, or the default if there is no row
  * yet. ERR_LIMIT: too long; nothing has changed. */
-int cookies_set_alternate(struct cookies *cookies,
-                          struct bytes cookie) MUST_USE;
+[[nodiscard]] int cookies_set_alternate(struct cookies *cookies,
+                                        struct bytes cookie);
 
 /* As cookies_find(); empty if there is none. */
 struct bytes cookies_find_alternate(const struct cookies *cookies,

@@ -9,7 +9,6 @@
 #ifndef QUORATE_SECURITY_REVOCATIONS_H
 #define QUORATE_SECURITY_REVOCATIONS_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
 
@@ -48,7 +47,7 @@ struct serial serial_of(struct bytes number);
 
 /* Reads hexadecimal digits in either case, also with colons, blanks, `0x` or
  * OpenSSL's `serial=`. */
-bool serial_parse(struct bytes text, struct serial *ret_serial) MUST_USE;
+[[nodiscard]] bool serial_parse(struct bytes text, struct serial *ret_serial);
 
 /* Writes it as `quorate pki show` does. */
 void serial_format(const struct serial *serial,
@@ -69,7 +68,7 @@ bool revocations_have(const struct revocations *list,
 /* Drops the entries whose certificates expired long before `now_s`, and adds
  * entries in any order. Of two expiries the later one counts. After
  * ERR_MALFORMED, ERR_LIMIT or ERR_NOMEM nothing has changed. */
-int revocations_add(struct revocations *list, struct bytes entries,
-                    uint64_t now_s) MUST_USE;
+[[nodiscard]] int revocations_add(struct revocations *list,
+                                  struct bytes entries, uint64_t now_s);
 
 #endif

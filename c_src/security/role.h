@@ -7,7 +7,6 @@
 #ifndef QUORATE_SECURITY_ROLE_H
 #define QUORATE_SECURITY_ROLE_H
 
-#include "base/attr.h"
 #include "base/bytes.h"
 
 /* The roles, in ascending order: each has all rights of the lower ones. */
@@ -37,7 +36,7 @@ bool role_may(enum security_role role, enum security_right right);
 const char *role_text(enum security_role role);
 
 /* Parses the name of a role. 0, or ERR_NOT_FOUND. */
-int role_parse(struct bytes text, enum security_role *ret_role) MUST_USE;
+[[nodiscard]] int role_parse(struct bytes text, enum security_role *ret_role);
 
 /* The facts that decide a peer's role. */
 struct role_claims {

@@ -4,7 +4,6 @@
 #ifndef QUORATE_SETTINGS_CLUSTER_SETTINGS_H
 #define QUORATE_SETTINGS_CLUSTER_SETTINGS_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
 
@@ -34,8 +33,8 @@ bool cluster_setting_is_lease_time(struct bytes key);
 
 /* Parses the raw term of a setting that exists: an integer, or a text as in a
  * file. ERR_BADARG, with a sentence appended to `error`. */
-int cluster_setting_parse(struct bytes key, struct bytes raw,
-                          uint32_t *ret_value, struct buf *error) MUST_USE;
+[[nodiscard]] int cluster_setting_parse(struct bytes key, struct bytes raw,
+                                        uint32_t *ret_value, struct buf *error);
 
 /* Appends a value as a raw term: an atom or an integer. */
 void cluster_setting_put(struct buf *term, struct bytes key, uint32_t value);

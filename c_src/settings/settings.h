@@ -9,7 +9,6 @@
 #ifndef QUORATE_SETTINGS_SETTINGS_H
 #define QUORATE_SETTINGS_SETTINGS_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "settings/setting_table.h"
@@ -165,9 +164,9 @@ void settings_init(struct settings *settings);
  * value has no effect: ERR_NOT_FOUND (no such setting), ERR_BADARG, ERR_EXISTS
  * (twice in a list), ERR_LIMIT (the list is full). A value from a weaker origin
  * than the current one is only checked. */
-int settings_set(struct settings *settings, enum settings_origin origin,
-                 struct bytes name, struct bytes value,
-                 struct buf *error) MUST_USE;
+[[nodiscard]] int settings_set(struct settings *settings,
+                               enum settings_origin origin, struct bytes name,
+                               struct bytes value, struct buf *error);
 
 /* Returns whether a setting, which must exist, was not given. */
 bool settings_is_default(const struct settings *settings, const char *name);
@@ -176,19 +175,20 @@ bool settings_is_default(const struct settings *settings, const char *name);
  * with FILE:LINE:COLUMN. Errors are those of settings_set(), ERR_MALFORMED (no
  * `=`, or a control character), and ERR_EXISTS (a name twice that isn't a
  * list). After an error, earlier lines stay set. */
-int settings_parse_file(struct settings *settings, const char *file_name,
-                        struct bytes text, struct buf *error) MUST_USE;
+[[nodiscard]] int settings_parse_file(struct settings *settings,
+                                      const char *file_name, struct bytes text,
+                                      struct buf *error);
 
 /* Returns in `ret_is_on` whether links use TLS. ERR_BADARG: only some of the
  * files are set; appends a sentence to `error`. */
-int settings_check_tls(const struct settings *settings, bool *ret_is_on,
-                       struct buf *error) MUST_USE;
+[[nodiscard]] int settings_check_tls(const struct settings *settings,
+                                     bool *ret_is_on, struct buf *error);
 
 /* Completes and checks the settings. To be called once, after all values are
  * set. Derives values that were not given: the listen address from the list of
  * members, and the times of the lease profile. Then checks conditions between
  * settings, above all ttl_owner * 1.01 + stop_budget <= ttl_leader * 0.99.
  * ERR_BADARG, with a sentence appended to `error`. */
-int settings_check(struct settings *settings, struct buf *error) MUST_USE;
+[[nodiscard]] int settings_check(struct settings *settings, struct buf *error);
 
 #endif

@@ -5,7 +5,6 @@
 #ifndef QUORATE_SETTINGS_TEXT_H
 #define QUORATE_SETTINGS_TEXT_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
 
@@ -52,12 +51,12 @@ bool text_names(struct bytes text, const char *name);
 
 /* Checks a value of any type: no quotes around it, no control characters.
  * ERR_BADARG, with a sentence appended to `error`. */
-int text_check(struct bytes value, struct buf *error) MUST_USE;
+[[nodiscard]] int text_check(struct bytes value, struct buf *error);
 
 /* Copies a value of at most `size_max` bytes, with a 0 after it. ERR_BADARG,
  * with a sentence appended to `error`. */
-int text_copy(struct bytes value, char *ret_text, size_t size_max,
-              struct buf *error) MUST_USE;
+[[nodiscard]] int text_copy(struct bytes value, char *ret_text, size_t size_max,
+                            struct buf *error);
 
 /* Returns the first character of a non-empty text, and its size. An invalid
  * byte counts as one character, TEXT_NO_CHARACTER. */
@@ -70,7 +69,7 @@ bool text_is_printable(uint32_t character);
 /* Decodes the content of a file to UTF-8 without a byte-order mark. UTF-16 is
  * recognized by its mark, and written to `room`; otherwise *ret_text is part of
  * `raw`. ERR_MALFORMED: an incomplete character; or errors of the buffer. */
-int text_decode(struct bytes raw, struct buf *room,
-                struct bytes *ret_text) MUST_USE;
+[[nodiscard]] int text_decode(struct bytes raw, struct buf *room,
+                              struct bytes *ret_text);
 
 #endif

@@ -4,13 +4,12 @@
 #ifndef QUORATE_SETTINGS_TIMESTAMP_H
 #define QUORATE_SETTINGS_TIMESTAMP_H
 
-#include "base/attr.h"
 #include "base/bytes.h"
 
 /* Converts ISO 8601, with or without its separators, to Unix time. A blank may
  * replace the T, and precede the zone: Z, UTC, GMT or an offset. A time without
  * a zone is refused, since it could be local time or UTC. */
-bool timestamp_read(struct bytes text, uint64_t *ret_ms) MUST_USE;
+[[nodiscard]] bool timestamp_read(struct bytes text, uint64_t *ret_ms);
 
 enum timestamp_form {
     TIMESTAMP_S,     /* seconds, as 2026-03-01T12:00:00Z */

@@ -4,7 +4,6 @@
 #ifndef QUORATE_SETTINGS_VALUE_H
 #define QUORATE_SETTINGS_VALUE_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "settings/settings.h"
@@ -17,8 +16,8 @@
 void value_put_quoted(struct buf *buf, struct bytes text);
 
 /* Parses decimal digits; `min` <= value <= `max`. */
-int value_number(struct bytes text, uint64_t min, uint64_t max,
-                 uint64_t *ret_number, struct buf *error) MUST_USE;
+[[nodiscard]] int value_number(struct bytes text, uint64_t min, uint64_t max,
+                               uint64_t *ret_number, struct buf *error);
 
 /* Returns whether the text is a number without a unit. */
 bool value_is_digits(struct bytes text);
@@ -27,51 +26,56 @@ bool value_is_digits(struct bytes text);
  * `max`, the result, and a number without a unit. Upper and lower case are
  * equal, here and in all words below. */
 enum value_time_unit { VALUE_US, VALUE_MS };
-int value_duration(struct bytes text, enum value_time_unit unit, uint64_t min,
-                   uint64_t max, uint64_t *ret_count,
-                   struct buf *error) MUST_USE;
+[[nodiscard]] int value_duration(struct bytes text, enum value_time_unit unit,
+                                 uint64_t min, uint64_t max,
+                                 uint64_t *ret_count, struct buf *error);
 
 /* Appends a duration in the largest unit that makes it a whole number. */
 void value_put_duration(struct buf *buf, uint64_t us);
 
 /* Parses a number of bytes, or a size such as "64GiB" or "1.5G". K, KB, Ki and
  * KiB all mean 1024, and so on. The result must be a multiple of 4096. */
-int value_size(struct bytes text, uint64_t min, uint64_t max,
-               uint64_t *ret_size, struct buf *error) MUST_USE;
+[[nodiscard]] int value_size(struct bytes text, uint64_t min, uint64_t max,
+                             uint64_t *ret_size, struct buf *error);
 
 /* Parses true or false; also yes and no, on and off, 1 and 0. */
-int value_bool(struct bytes text, bool *ret_bool, struct buf *error) MUST_USE;
+[[nodiscard]] int value_bool(struct bytes text, bool *ret_bool,
+                             struct buf *error);
 
 /* Finds a text among two or more words, and returns its index. `words` is
  * NULL-terminated. `refusal`: error text for other words, such as "is no log
  * level". */
-int value_word(struct bytes text, const char *const words[],
-               const char *refusal, uint32_t *ret_place,
-               struct buf *error) MUST_USE;
+[[nodiscard]] int value_word(struct bytes text, const char *const words[],
+                             const char *refusal, uint32_t *ret_place,
+                             struct buf *error);
 
 /* Parses NAME@HOST into SETTINGS_NAME_SIZE_MAX + 1 bytes. */
-int value_name(struct bytes text, char *ret_name, struct buf *error) MUST_USE;
+[[nodiscard]] int value_name(struct bytes text, char *ret_name,
+                             struct buf *error);
 
 /* Parses a path into SETTINGS_PATH_SIZE_MAX + 1 bytes. Refuses `~` at the
  * beginning, which would be the name of a directory. */
-int value_path(struct bytes text, char *ret_path, struct buf *error) MUST_USE;
+[[nodiscard]] int value_path(struct bytes text, char *ret_path,
+                             struct buf *error);
 
 /* Parses HOST:PORT, with a port from `port_min` to 65535. */
-int value_address(struct bytes text, uint16_t port_min,
-                  struct settings_address *ret_address,
-                  struct buf *error) MUST_USE;
+[[nodiscard]] int value_address(struct bytes text, uint16_t port_min,
+                                struct settings_address *ret_address,
+                                struct buf *error);
 
 /* Parses PATTERN=PATH. */
-int value_peer_cookie(struct bytes text,
-                      struct settings_peer_cookie *ret_cookie,
-                      struct buf *error) MUST_USE;
+[[nodiscard]] int value_peer_cookie(struct bytes text,
+                                    struct settings_peer_cookie *ret_cookie,
+                                    struct buf *error);
 
 /* Parses PATTERN=ROLE. */
-int value_role(struct bytes text, struct settings_role_rule *ret_rule,
-               struct buf *error) MUST_USE;
+[[nodiscard]] int value_role(struct bytes text,
+                             struct settings_role_rule *ret_rule,
+                             struct buf *error);
 
 /* Parses NAME@HOST=ADDR:PORT. */
-int value_member(struct bytes text, struct settings_member *ret_member,
-                 struct buf *error) MUST_USE;
+[[nodiscard]] int value_member(struct bytes text,
+                               struct settings_member *ret_member,
+                               struct buf *error);
 
 #endif

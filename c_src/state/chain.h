@@ -12,7 +12,6 @@
 #ifndef QUORATE_STATE_CHAIN_H
 #define QUORATE_STATE_CHAIN_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "state/version.h"
@@ -69,7 +68,7 @@ static inline bool chain_is(struct bytes value)
 /* Reads the heads of all records, but no patch, into a chain that is zeroed or
  * has been read before. The caller closes it, even after an error. ERR_CORRUPT,
  * ERR_NOMEM; ERR_UNSUPPORTED: a later release has written it. */
-int chain_read(struct bytes value, struct chain *chain) MUST_USE;
+[[nodiscard]] int chain_read(struct bytes value, struct chain *chain);
 void chain_close(struct chain *chain);
 
 /* Returns the record to whose content the patch of this record applies. */
@@ -83,17 +82,17 @@ static inline uint32_t chain_base_of(const struct chain *chain, uint32_t index)
  * whole value, which a seal raises without a record. `*ret_is_exact` is false
  * if the record that `at` means may have been dropped. CHAIN_PREVIOUS is the
  * record before the newest one that is not a filler. ERR_NOT_FOUND. */
-int chain_find(const struct chain *chain, struct state_version stored,
-               struct chain_at at, uint32_t *ret_index,
-               bool *ret_is_exact) MUST_USE;
+[[nodiscard]] int chain_find(const struct chain *chain,
+                             struct state_version stored, struct chain_at at,
+                             uint32_t *ret_index, bool *ret_is_exact);
 
 /* Returns how many bytes chain_extract() copies at most. */
 uint64_t chain_work(const struct chain *chain, uint32_t index);
 
 /* Fills an empty buffer with a chain of this record only, whose content is
  * whole and comes last. ERR_CORRUPT, ERR_NOMEM, ERR_LIMIT. */
-int chain_extract(const struct chain *chain, uint32_t index,
-                  struct buf *single) MUST_USE;
+[[nodiscard]] int chain_extract(const struct chain *chain, uint32_t index,
+                                struct buf *single);
 
 /* Appends a record to a chain whose newest record is `newest`: the same state
  * with as many timers, which are an external term. Reads no bytes of `newest`.
@@ -103,6 +102,7 @@ void chain_put_timers(struct buf *value, const struct chain_record *newest,
 
 /* Fills an empty buffer with the same records without any timer, so that no
  * revert or rollback brings one back. Fails like chain_extract(). */
-int chain_without_timers(const struct chain *chain, struct buf *value) MUST_USE;
+[[nodiscard]] int chain_without_timers(const struct chain *chain,
+                                       struct buf *value);
 
 #endif

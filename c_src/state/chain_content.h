@@ -13,7 +13,8 @@
 struct chain_content;
 
 /* Returns NULL if out of memory. The chain is borrowed. */
-struct chain_content *chain_content_new(const struct chain *chain) MUST_USE;
+[[nodiscard]] struct chain_content *
+chain_content_new(const struct chain *chain);
 
 /* NULL is allowed. */
 void chain_content_free(struct chain_content *content);
@@ -21,7 +22,8 @@ void chain_content_free(struct chain_content *content);
 /* Switches to the content of a record. If that record's patches lead through
  * the present content, only the remaining ones are applied. ERR_CORRUPT,
  * ERR_NOMEM. */
-int chain_content_seek(struct chain_content *content, uint32_t index) MUST_USE;
+[[nodiscard]] int chain_content_seek(struct chain_content *content,
+                                     uint32_t index);
 
 /* Appends a range of the content. */
 void chain_content_put(const struct chain_content *content, uint32_t offset,

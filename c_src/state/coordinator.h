@@ -38,7 +38,6 @@
 #ifndef QUORATE_STATE_COORDINATOR_H
 #define QUORATE_STATE_COORDINATOR_H
 
-#include "base/attr.h"
 #include "base/blob.h"
 #include "base/bytes.h"
 #include "state/replica.h"
@@ -152,8 +151,8 @@ struct state_table;
  * follow. */
 typedef bool state_replica_set_cb(void *arg, struct state_request *request);
 
-int state_table_new(uint64_t own_id, uint64_t seed,
-                    struct state_table **ret_table) MUST_USE;
+[[nodiscard]] int state_table_new(uint64_t own_id, uint64_t seed,
+                                  struct state_table **ret_table);
 void state_table_free(struct state_table *table);
 
 /* Sets how operations learn of another replica set. Without it they continue
@@ -163,16 +162,17 @@ void state_follow(struct state_table *table,
 
 /* Starts an operation. ERR_BUSY, ERR_LIMIT (the value), ERR_NOMEM, ERR_BADARG
  * (invalid id, numbers or replicas): nothing was started. */
-int state_start(struct state_table *table, const struct state_request *request,
-                uint64_t now_ms, struct state_effects *effects) MUST_USE;
+[[nodiscard]] int state_start(struct state_table *table,
+                              const struct state_request *request,
+                              uint64_t now_ms, struct state_effects *effects);
 
 /* Handles an answer from a replica. If `blob` contains the message, a big value
  * is referenced there and not copied; it may be NULL. ERR_MALFORMED: the sender
  * is at fault. ERR_NOMEM: the answer counts as lost. Answers to finished
  * operations are ignored. */
-int state_receive(struct state_table *table, uint64_t from,
-                  struct bytes message, struct blob *blob, uint64_t now_ms,
-                  struct state_effects *effects) MUST_USE;
+[[nodiscard]] int state_receive(struct state_table *table, uint64_t from,
+                                struct bytes message, struct blob *blob,
+                                uint64_t now_ms, struct state_effects *effects);
 
 /* Notes when a part of a big message last went to or came from a replica. */
 void state_note_transfer(struct state_table *table, uint64_t replica,
@@ -184,7 +184,7 @@ void state_expire(struct state_table *table, uint64_t user, uint64_t now_ms);
 /* Handles retries and deadlines, a bounded number in each call. If there are
  * more, the deadline stays in the past, and the next call continues. */
 uint64_t state_deadline_ms(const struct state_table *table);
-int state_tick(struct state_table *table, uint64_t now_ms,
-               struct state_effects *effects) MUST_USE;
+[[nodiscard]] int state_tick(struct state_table *table, uint64_t now_ms,
+                             struct state_effects *effects);
 
 #endif

@@ -63,10 +63,11 @@ void inventory_end(struct buf *buf, enum inventory_status status,
                    uint64_t digest);
 
 /* The results borrow from the message. ERR_MALFORMED. */
-int inventory_decode_request(struct bytes message,
-                             struct inventory_request *ret_request) MUST_USE;
-int inventory_decode(struct bytes message,
-                     struct inventory *ret_inventory) MUST_USE;
+[[nodiscard]] int
+inventory_decode_request(struct bytes message,
+                         struct inventory_request *ret_request);
+[[nodiscard]] int inventory_decode(struct bytes message,
+                                   struct inventory *ret_inventory);
 
 /* Takes the first entry off an inventory. False: there is none. */
 bool inventory_next(struct inventory *inventory,

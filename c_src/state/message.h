@@ -20,7 +20,6 @@
 #ifndef QUORATE_STATE_MESSAGE_H
 #define QUORATE_STATE_MESSAGE_H
 
-#include "base/attr.h"
 #include "base/blob.h"
 #include "base/buf.h"
 #include "base/bytes.h"
@@ -104,28 +103,29 @@ static inline enum state_kind state_kind_answer(enum state_kind request)
 
 /* Appends the message. ERR_NOMEM, ERR_LIMIT: the buffer then has no complete
  * message. */
-int state_message_encode(const struct state_message *message,
-                         struct buf *buf) MUST_USE;
+[[nodiscard]] int state_message_encode(const struct state_message *message,
+                                       struct buf *buf);
 
 /* As state_message_encode(), without the bytes of the value: the caller adds
  * them. */
-int state_message_encode_head(const struct state_message *message,
-                              struct buf *buf) MUST_USE;
+[[nodiscard]] int state_message_encode_head(const struct state_message *message,
+                                            struct buf *buf);
 
 /* Decodes a message; id and value are borrowed from `bytes`. ERR_MALFORMED,
  * ERR_TRUNCATED. Doesn't verify the checksum: see state_message_is_intact(). */
-int state_message_decode(struct bytes bytes,
-                         struct state_message *ret_message) MUST_USE;
+[[nodiscard]] int state_message_decode(struct bytes bytes,
+                                       struct state_message *ret_message);
 
 /* As state_message_decode(), for a message in two parts: `head` is everything
  * before the value. With an empty `value`, `head` is the whole message. */
-int state_message_decode_pieces(struct bytes head, struct bytes value,
-                                struct state_message *ret_message) MUST_USE;
+[[nodiscard]] int
+state_message_decode_pieces(struct bytes head, struct bytes value,
+                            struct state_message *ret_message);
 
 /* As state_message_decode_pieces(), where the bytes of the value are elsewhere:
  * it has its size, and NULL. */
-int state_message_decode_head(struct bytes head,
-                              struct state_message *ret_message) MUST_USE;
+[[nodiscard]] int state_message_decode_head(struct bytes head,
+                                            struct state_message *ret_message);
 
 /* Returns the number of bytes before the value of an encoded message; all of
  * them if it is not a message. */

@@ -10,7 +10,6 @@
 #ifndef QUORATE_STATE_OPERATION_H
 #define QUORATE_STATE_OPERATION_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/heap.h"
 #include "base/list.h"
@@ -65,7 +64,7 @@ struct operation {
 };
 
 /* Checks a request: 0, ERR_LIMIT, ERR_BADARG. */
-int operation_check(const struct state_request *request) MUST_USE;
+[[nodiscard]] int operation_check(const struct state_request *request);
 
 void operation_init(struct operation *operation);
 
@@ -75,8 +74,8 @@ void operation_clear(struct operation *operation, size_t keep);
 void operation_close(struct operation *operation); /* NULL is allowed */
 
 /* Takes the request, and encodes the messages as far as possible. ERR_NOMEM. */
-int operation_prepare(struct operation *operation,
-                      const struct state_request *request) MUST_USE;
+[[nodiscard]] int operation_prepare(struct operation *operation,
+                                    const struct state_request *request);
 
 /* The number of replicas in a majority. */
 static inline uint32_t operation_majority(const struct operation *operation)
@@ -126,16 +125,16 @@ bool operation_may_get(const struct operation *operation,
 
 /* Makes `answer`, which is newer than the newest version so far, the newest
  * one. References or copies its value. ERR_NOMEM: nothing has changed. */
-int operation_take_newest(struct operation *operation,
-                          const struct state_message *answer) MUST_USE;
+[[nodiscard]] int operation_take_newest(struct operation *operation,
+                                        const struct state_message *answer);
 
 /* Makes "no state" the newest version. ERR_NOMEM. */
-int operation_take_nothing(struct operation *operation) MUST_USE;
+[[nodiscard]] int operation_take_nothing(struct operation *operation);
 
 /* Directs the operation to the replica set in `request`, for its next phase.
  * ERR_NOMEM: nothing has changed. */
-int operation_follow(struct operation *operation,
-                     const struct state_request *request) MUST_USE;
+[[nodiscard]] int operation_follow(struct operation *operation,
+                                   const struct state_request *request);
 
 /* Begins a phase under a new ticket, without answers. */
 void operation_begin_query(struct operation *operation, uint64_t ticket);
@@ -153,8 +152,8 @@ static inline size_t operation_store_size(const struct operation *operation)
 
 /* Turns a read into a seal of `epoch`, or with 0 back into a read. Its query
  * has to begin again. ERR_NOMEM: nothing has changed. */
-int operation_seal_for_read(struct operation *operation,
-                            uint64_t epoch) MUST_USE;
+[[nodiscard]] int operation_seal_for_read(struct operation *operation,
+                                          uint64_t epoch);
 
 /* Returns the message of this phase. The caller sets `to`. */
 struct state_send operation_message(const struct operation *operation);

@@ -402,7 +402,7 @@ static void begin_again(struct state_table *table, struct operation *operation,
     if (operation->request.type == STATE_READ && operation->ballot_seen != 0 &&
         stamp.version.epoch != 0 && stamp.version.seq == 0) {
         /* After an error it is refused again, and comes back here. */
-        (void)!operation_seal_for_read(operation, stamp.version.epoch);
+        (void)operation_seal_for_read(operation, stamp.version.epoch);
     }
     if (operation->request.type == STATE_WRITE && stamp.version.epoch != 0 &&
         !operation->request.checks_seq) {

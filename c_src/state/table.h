@@ -51,8 +51,9 @@ void table_end_call(const struct state_table *table,
 bool table_has_room(const struct state_table *table, size_t size);
 
 /* Adds an operation for a request, in no phase yet. ERR_NOMEM, ERR_BUSY. */
-int table_add(struct state_table *table, const struct state_request *request,
-              struct operation **ret_operation) MUST_USE;
+[[nodiscard]] int table_add(struct state_table *table,
+                            const struct state_request *request,
+                            struct operation **ret_operation);
 
 /* Returns the operation with this ticket, or NULL. */
 struct operation *table_find(const struct state_table *table, uint64_t ticket);

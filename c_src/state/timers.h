@@ -8,7 +8,6 @@
 #ifndef QUORATE_STATE_TIMERS_H
 #define QUORATE_STATE_TIMERS_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "state/chain.h"
@@ -25,23 +24,24 @@ struct returned_timers {
 
 /* Reads validated timers that have returned at `returned_ms`; 0: they have not.
  * ERR_CORRUPT. */
-int timers_read(struct bytes timers, uint64_t returned_ms,
-                struct returned_timers *ret_read) MUST_USE;
+[[nodiscard]] int timers_read(struct bytes timers, uint64_t returned_ms,
+                              struct returned_timers *ret_read);
 
 /* Finds the timers of the newest record, and reads them. They are borrowed from
  * `single`, an empty buffer. Fails like chain_extract(). */
-int timers_read_newest(const struct chain *chain, uint64_t returned_ms,
-                       struct buf *single, struct bytes *ret_timers,
-                       struct returned_timers *ret_read) MUST_USE;
+[[nodiscard]] int timers_read_newest(const struct chain *chain,
+                                     uint64_t returned_ms, struct buf *single,
+                                     struct bytes *ret_timers,
+                                     struct returned_timers *ret_read);
 
 /* Appends the record that a stored value needs when it returns at this time, if
  * it needs one. A value that is not a readable chain stays as it is, for its
  * owner to report. ERR_NOMEM, ERR_LIMIT. */
-int timers_return(struct buf *value, uint64_t returned_ms) MUST_USE;
+[[nodiscard]] int timers_return(struct buf *value, uint64_t returned_ms);
 
 /* Removes all timers from a stored value. Fails like chain_read() and
  * chain_extract(). */
-int timers_remove(struct buf *value) MUST_USE;
+[[nodiscard]] int timers_remove(struct buf *value);
 
 /* Returns a digest of validated timers as a server's user has set them, like
  * quorate_timers:as_set/1; 0: there are none. */

@@ -7,10 +7,11 @@
 #include "base/bytes.h"
 
 /* 0, ERR_IO, or ERR_TRUNCATED: the file ends before. */
-int file_read_at(int fd, uint8_t *data, size_t size, uint64_t offset) MUST_USE;
+[[nodiscard]] int file_read_at(int fd, uint8_t *data, size_t size,
+                               uint64_t offset);
 
 /* False: see errno. */
-bool file_write_at(int fd, struct bytes bytes, uint64_t offset) MUST_USE;
+[[nodiscard]] bool file_write_at(int fd, struct bytes bytes, uint64_t offset);
 
 /* Returns whether `path` is on a file system of one of these types of statfs(),
  * which end with 0. */

@@ -3,21 +3,20 @@
 #ifndef QUORATE_STORE_THREAD_H
 #define QUORATE_STORE_THREAD_H
 
-#include "base/attr.h"
-
 #include <pthread.h>
 #include <stdint.h>
 
 /* Starts a joinable thread with a small stack, which blocks all signals: they
  * are for the loop. 0 or ERR_NOMEM. */
-int thread_start(pthread_t *thread, void *(*run)(void *), void *arg) MUST_USE;
+[[nodiscard]] int thread_start(pthread_t *thread, void *(*run)(void *),
+                               void *arg);
 
 /* Initializes a condition whose timeouts ignore steps of the wall clock. */
 void thread_cond_init(pthread_cond_t *cond);
 
 /* Waits for such a condition. Returns false if clock_now_ms() reached
  * `until_ms` first. */
-bool thread_wait_until(pthread_cond_t *cond, pthread_mutex_t *mutex,
-                       uint64_t until_ms) MUST_USE;
+[[nodiscard]] bool thread_wait_until(pthread_cond_t *cond,
+                                     pthread_mutex_t *mutex, uint64_t until_ms);
 
 #endif

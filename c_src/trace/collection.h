@@ -5,7 +5,6 @@
 #ifndef QUORATE_TRACE_COLLECTION_H
 #define QUORATE_TRACE_COLLECTION_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "trace/context.h"
@@ -30,10 +29,10 @@ void collection_close(struct span_collection *collection);
 
 /* Add the raw term of a span, and a raw list of such terms. Both are validated.
  * ERR_MALFORMED. */
-int collection_add(struct span_collection *collection,
-                   struct bytes raw) MUST_USE;
-int collection_add_list(struct span_collection *collection,
-                        struct bytes raw) MUST_USE;
+[[nodiscard]] int collection_add(struct span_collection *collection,
+                                 struct bytes raw);
+[[nodiscard]] int collection_add_list(struct span_collection *collection,
+                                      struct bytes raw);
 
 /* Notes that a node read its clock as `theirs_us`, between `asked_us` and
  * `answered_us` of ours. The most exact reading counts. */

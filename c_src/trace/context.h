@@ -8,7 +8,6 @@
 #ifndef QUORATE_TRACE_CONTEXT_H
 #define QUORATE_TRACE_CONTEXT_H
 
-#include "base/attr.h"
 #include "base/bytes.h"
 
 #include <stdint.h>
@@ -43,15 +42,15 @@ static inline bool trace_id_equal(struct trace_id a, struct trace_id b)
 
 /* Read hexadecimal text in either case. False: malformed; the result is
  * untouched then. */
-bool trace_id_read(struct bytes text, struct trace_id *ret_id) MUST_USE;
-bool span_id_read(struct bytes text, uint64_t *ret_id) MUST_USE;
+[[nodiscard]] bool trace_id_read(struct bytes text, struct trace_id *ret_id);
+[[nodiscard]] bool span_id_read(struct bytes text, uint64_t *ret_id);
 /* Ignores blanks and line ends around the text. */
-bool traceparent_read(struct bytes text,
-                      struct trace_context *ret_context) MUST_USE;
+[[nodiscard]] bool traceparent_read(struct bytes text,
+                                    struct trace_context *ret_context);
 /* Reads the raw terms `traceparent` and a binary or string, which follow each
  * other as in a tuple or a map. */
-bool traceparent_read_pair(struct bytes raw,
-                           struct trace_context *ret_context) MUST_USE;
+[[nodiscard]] bool traceparent_read_pair(struct bytes raw,
+                                         struct trace_context *ret_context);
 
 struct trace_text trace_id_text(struct trace_id id);
 struct trace_text span_id_text(uint64_t id);

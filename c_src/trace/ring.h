@@ -4,7 +4,6 @@
 #ifndef QUORATE_TRACE_RING_H
 #define QUORATE_TRACE_RING_H
 
-#include "base/attr.h"
 #include "base/bytes.h"
 #include "trace/context.h"
 
@@ -35,8 +34,9 @@ void span_ring_close(struct span_ring *ring);
 
 /* Adds a slot with a copy of `term`, and removes the oldest spans as needed.
  * ERR_LIMIT: the term alone is too big; ERR_NOMEM. */
-int span_ring_add(struct span_ring *ring, const struct span_slot *slot,
-                  struct bytes term) MUST_USE;
+[[nodiscard]] int span_ring_add(struct span_ring *ring,
+                                const struct span_slot *slot,
+                                struct bytes term);
 
 /* Requires first <= number < end. Borrowed until the next span_ring_add(). */
 const struct span_slot *span_ring_at(const struct span_ring *ring,

@@ -5,7 +5,6 @@
 #ifndef QUORATE_TRACE_SPAN_H
 #define QUORATE_TRACE_SPAN_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "trace/context.h"
@@ -73,10 +72,10 @@ void span_put_term(struct buf *term, const struct span *span);
 
 /* Checks that a validated raw term may be passed on as metadata. ERR_LIMIT,
  * ERR_MALFORMED, ERR_NOMEM. `seed` as in etf_keys_differ(). */
-int span_check_metadata(struct bytes raw, uint64_t seed) MUST_USE;
+[[nodiscard]] int span_check_metadata(struct bytes raw, uint64_t seed);
 
 /* Decodes a validated raw term, and ignores unknown keys. ERR_MALFORMED. */
-int span_read_term(struct bytes raw, uint64_t seed,
-                   struct span *ret_span) MUST_USE;
+[[nodiscard]] int span_read_term(struct bytes raw, uint64_t seed,
+                                 struct span *ret_span);
 
 #endif

@@ -11,7 +11,6 @@
 #ifndef QUORATE_VERIFY_PROOF_H
 #define QUORATE_VERIFY_PROOF_H
 
-#include "base/attr.h"
 #include "base/bytes.h"
 #include "journal/record.h"
 
@@ -91,25 +90,27 @@ struct proof_counts {
     struct proof_place takeovers[PROOF_TAKEOVERS_MAX];
 };
 
-int proof_new(uint64_t seed, struct proof **ret_proof) MUST_USE;
+[[nodiscard]] int proof_new(uint64_t seed, struct proof **ret_proof);
 void proof_free(struct proof *proof); /* NULL is allowed */
 
 /* Announces a cluster. `former`: the one from which `quorate recover` made it;
  * 0: none. Before any record is added: records without a cluster belong to the
  * one that was announced, if there is only one. ERR_NOMEM. */
-int proof_announce(struct proof *proof, uint64_t cluster,
-                   uint64_t former) MUST_USE;
+[[nodiscard]] int proof_announce(struct proof *proof, uint64_t cluster,
+                                 uint64_t former);
 
 /* Begins a file with its first record. ERR_MALFORMED: not an OPEN; ERR_EXISTS:
  * the records were added before; ERR_BADARG: wrong order; ERR_LIMIT,
  * ERR_NOMEM. */
-int proof_file(struct proof *proof, const struct journal_record *open,
-               uint64_t offset) MUST_USE;
+[[nodiscard]] int proof_file(struct proof *proof,
+                             const struct journal_record *open,
+                             uint64_t offset);
 
 /* Adds the next record of the file. ERR_MALFORMED: not allowed here; ERR_LIMIT,
  * ERR_NOMEM. */
-int proof_add(struct proof *proof, const struct journal_record *record,
-              uint64_t offset) MUST_USE;
+[[nodiscard]] int proof_add(struct proof *proof,
+                            const struct journal_record *record,
+                            uint64_t offset);
 
 /* Returns the newest acknowledged version of a state in this cluster, among
  * owners since `created_epoch`. False: none. */
@@ -134,12 +135,13 @@ struct proof_replicas {
 };
 
 /* Adds the replicas of a sandbox. ERR_NOMEM. */
-int proof_add_replicas(struct proof *proof,
-                       const struct proof_replicas *replicas) MUST_USE;
+[[nodiscard]] int proof_add_replicas(struct proof *proof,
+                                     const struct proof_replicas *replicas);
 
 /* Calls `cb` for each finding. To be called once, after everything was added.
  * ERR_NOMEM. */
-int proof_check(struct proof *proof, proof_finding_cb *cb, void *arg) MUST_USE;
+[[nodiscard]] int proof_check(struct proof *proof, proof_finding_cb *cb,
+                              void *arg);
 
 void proof_counts(const struct proof *proof, struct proof_counts *ret_counts);
 

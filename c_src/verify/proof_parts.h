@@ -265,8 +265,9 @@ struct proof_floor *proof_floor(struct proof *proof,
                                 const struct proof_subject *subject);
 struct proof_run *proof_run(struct proof *proof, const uint8_t *key);
 /* Lowers the first index that a worker's journals know. ERR_NOMEM. */
-int proof_reach(struct proof_name *name, const struct proof_cluster *cluster,
-                uint64_t index) MUST_USE;
+[[nodiscard]] int proof_reach(struct proof_name *name,
+                              const struct proof_cluster *cluster,
+                              uint64_t index);
 /* Find a record. */
 struct proof_subject *proof_find_subject(const struct proof *proof,
                                          const struct proof_cluster *cluster,
@@ -284,10 +285,11 @@ const struct proof_life *proof_find_life(const struct proof *proof,
 /* proof_clusters.c: proof_enter() finds the cluster of a record, and makes it
  * that of its run. proof_add_merge() adds a record of a cluster that merges
  * into another one. */
-int proof_enter(struct proof *proof,
-                const struct journal_record *record) MUST_USE;
-int proof_add_merge(struct proof *proof, const struct journal_record *record,
-                    struct proof_place place) MUST_USE;
+[[nodiscard]] int proof_enter(struct proof *proof,
+                              const struct journal_record *record);
+[[nodiscard]] int proof_add_merge(struct proof *proof,
+                                  const struct journal_record *record,
+                                  struct proof_place place);
 const struct proof_cluster *proof_find_cluster(const struct proof *proof,
                                                uint64_t number);
 void proof_count_clusters(struct proof *proof);
@@ -299,33 +301,37 @@ const struct proof_span *proof_next_owner(const struct proof *proof,
 
 /* Adds the record of a takeover through PostgreSQL; and returns the first owner
  * of a sandbox after such takeovers, or NULL. */
-int proof_add_takeover(struct proof *proof, const struct journal_record *record,
-                       struct proof_place place) MUST_USE;
+[[nodiscard]] int proof_add_takeover(struct proof *proof,
+                                     const struct journal_record *record,
+                                     struct proof_place place);
 const struct proof_span *
 proof_owner_in_successor(const struct proof *proof,
                          const struct proof_subject *subject);
 
 /* proof_worker.c: adds a record of a worker. */
-int proof_add_worker(struct proof *proof, const struct journal_record *record,
-                     struct proof_place place) MUST_USE;
+[[nodiscard]] int proof_add_worker(struct proof *proof,
+                                   const struct journal_record *record,
+                                   struct proof_place place);
 
 /* proof_log.c: adds a record of a member. */
-int proof_add_member(struct proof *proof, const struct journal_record *record,
-                     struct proof_place place) MUST_USE;
+[[nodiscard]] int proof_add_member(struct proof *proof,
+                                   const struct journal_record *record,
+                                   struct proof_place place);
 
 /* proof_states.c: proof_add_state() adds a record about states.
  * proof_check_states() checks them for one subject, whose claims must be
  * sorted. */
-int proof_add_state(struct proof *proof, const struct journal_record *record,
-                    struct proof_place place) MUST_USE;
+[[nodiscard]] int proof_add_state(struct proof *proof,
+                                  const struct journal_record *record,
+                                  struct proof_place place);
 void proof_check_states(struct proof *proof,
                         const struct proof_subject *subject,
                         const struct proof_claim *const *claims, size_t count);
 
 /* proof.c: report a finding, now or (proof_note) during the check. */
 void proof_find(struct proof *proof, const struct proof_finding *finding);
-int proof_note(struct proof *proof,
-               const struct proof_finding *finding) MUST_USE;
+[[nodiscard]] int proof_note(struct proof *proof,
+                             const struct proof_finding *finding);
 
 /* Returns whether a member's records cover the entry with this index of a
  * cluster's log. */
@@ -333,7 +339,7 @@ bool proof_is_covered(const struct proof *proof,
                       const struct proof_cluster *cluster, uint64_t index);
 
 /* proof_check.c */
-int proof_check_subjects(struct proof *proof) MUST_USE;
+[[nodiscard]] int proof_check_subjects(struct proof *proof);
 
 /* proof_order.c: judges whether `before` ended before `after` began. */
 enum proof_verdict {

@@ -14,7 +14,7 @@ for_tests=' blob_is_shared cursor_u16 http_server_set_timing loop_poll_count mem
 # Declarations and definitions begin in the first column, and comments are left out.
 is_called() { # NAME FOLDER
     grep -r -h -w --include='*.[ch]' "$1" "$2" | sed 's,/\*.*,,' |
-        grep -v -E '^([a-z]|#include| +\* )' | grep -w "$1" >/dev/null
+        grep -v -E '^([a-z[]|#include| +\* )' | grep -w "$1" >/dev/null
 }
 
 mapfile -t objects < <(files_in c c_src | sed "s,^,$1/,; s,c$,o,")

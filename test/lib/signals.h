@@ -15,8 +15,8 @@ void outbox_send_alias(struct inbox *inbox, const struct inbox_peer *peer,
 
 /* Links process 1 with a pid of the peer. Does nothing if they are linked
  * already. */
-int outbox_link(struct inbox *inbox, struct inbox_peer *peer, struct bytes pid,
-                struct buf *out) MUST_USE;
+[[nodiscard]] int outbox_link(struct inbox *inbox, struct inbox_peer *peer,
+                              struct bytes pid, struct buf *out);
 /* Removes the link: no INBOX_EXIT for it follows. */
 void outbox_unlink(struct inbox *inbox, struct inbox_peer *peer,
                    struct bytes pid, struct buf *out);

@@ -67,8 +67,9 @@ void disk_new(struct cluster *cluster, struct cluster_node *node);
 void disk_free(struct cluster_node *node);
 
 /* Runs the production recovery on the node's files: as of wal_open(). */
-int disk_start(struct cluster *cluster, struct cluster_node *node,
-               struct wal_recovery *ret_recovery, struct buf *error) MUST_USE;
+[[nodiscard]] int disk_start(struct cluster *cluster, struct cluster_node *node,
+                             struct wal_recovery *ret_recovery,
+                             struct buf *error);
 
 /* The process ends. */
 void disk_stop(struct cluster *cluster, struct cluster_node *node,

@@ -13,8 +13,6 @@
 #ifndef QUORATE_TEST_SIM_LINEAR_H
 #define QUORATE_TEST_SIM_LINEAR_H
 
-#include "base/attr.h"
-
 #include <stddef.h>
 #include <stdint.h>
 

@@ -11,7 +11,6 @@
 #ifndef QUORATE_CLI_ARGUMENTS_CONFIG_VALUES_H
 #define QUORATE_CLI_ARGUMENTS_CONFIG_VALUES_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
 
@@ -28,10 +27,11 @@ void config_values_init(struct config_values *input);
 void config_values_close(struct config_values *input);
 
 /* Add the pair of an argument, or those of a file. ERR_BADARG. */
-int config_values_add(struct config_values *input, struct bytes key,
-                      struct bytes value) MUST_USE;
-int config_values_add_file(struct config_values *input, const char *name,
-                           struct bytes content) MUST_USE;
+[[nodiscard]] int config_values_add(struct config_values *input,
+                                    struct bytes key, struct bytes value);
+[[nodiscard]] int config_values_add_file(struct config_values *input,
+                                         const char *name,
+                                         struct bytes content);
 
 void config_values_each_key(const struct config_values *input,
                             void (*visit)(struct bytes key));

@@ -8,7 +8,6 @@
 #ifndef QUORATE_CLI_ARGUMENTS_OPTIONS_H
 #define QUORATE_CLI_ARGUMENTS_OPTIONS_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "cli/command_table.h"
 #include "cli/option_table.h"
@@ -127,10 +126,10 @@ struct options {
  * NULL-terminated, and must outlive `ret_options`. Returns CLI_EXIT_OK, or the
  * program's exit code with one line appended to `error`, without a line end;
  * then only `output` is valid in the options. */
-enum cli_exit options_read(struct options *ret_options,
-                           const char *const argv[],
-                           const char *const environment[],
-                           struct buf *error) MUST_USE;
+[[nodiscard]] enum cli_exit options_read(struct options *ret_options,
+                                         const char *const argv[],
+                                         const char *const environment[],
+                                         struct buf *error);
 
 /* The settings that a command uses: all of them, as a member does; those needed
  * to ask a member; or none. */

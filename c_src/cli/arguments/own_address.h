@@ -4,14 +4,13 @@
 #ifndef QUORATE_CLI_ARGUMENTS_OWN_ADDRESS_H
 #define QUORATE_CLI_ARGUMENTS_OWN_ADDRESS_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "cli/arguments/options.h"
 
 /* Replaces the hosts of `listen` and `http_listen` by numeric addresses. Can
  * block until the name server answers. Returns CLI_EXIT_OK, or the program's
  * exit code with a sentence appended to `error`. */
-enum cli_exit own_address_find(struct settings *settings,
-                               struct buf *error) MUST_USE;
+[[nodiscard]] enum cli_exit own_address_find(struct settings *settings,
+                                             struct buf *error);
 
 #endif

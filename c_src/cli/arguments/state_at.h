@@ -3,7 +3,6 @@
 #ifndef QUORATE_CLI_ARGUMENTS_STATE_AT_H
 #define QUORATE_CLI_ARGUMENTS_STATE_AT_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 
 #include <stdint.h>
@@ -11,8 +10,8 @@
 /* Appends the argument At (api/stored.h) for `latest`, `previous`, EPOCH.SEQ, a
  * time (settings/timestamp.h), or an age such as `10m`. ERR_BADARG, with a
  * sentence in `error`. */
-int state_at_put(struct buf *out, struct bytes word, uint64_t now_ms,
-                 struct buf *error) MUST_USE;
+[[nodiscard]] int state_at_put(struct buf *out, struct bytes word,
+                               uint64_t now_ms, struct buf *error);
 
 /* EPOCH.SEQ for the raw term {Epoch, Seq}; empty for any other term. */
 struct version_text {

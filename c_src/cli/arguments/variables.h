@@ -4,7 +4,6 @@
 #ifndef QUORATE_CLI_ARGUMENTS_VARIABLES_H
 #define QUORATE_CLI_ARGUMENTS_VARIABLES_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "cli/arguments/options.h"
 #include "settings/settings.h"
@@ -24,8 +23,8 @@ bool variables_unused(const char *const environment[], struct buf *names);
 
 /* Checks that ERL_EPMD_PORT, which all Erlang nodes use for epmd, is a port.
  * ERR_BADARG, with a sentence appended to `error`. */
-int variables_check_epmd(const char *const environment[],
-                         struct buf *error) MUST_USE;
+[[nodiscard]] int variables_check_epmd(const char *const environment[],
+                                       struct buf *error);
 
 /* Sets Erlang's own cookie file if none is given: .erlang.cookie in $HOME, or
  * else in the directory `erlang` of the user's configuration. */
@@ -35,7 +34,8 @@ void variables_default_cookie(const char *const environment[],
 /* Takes the embedded member of RELEASE_NODE as the target, and RELEASE_COOKIE
  * as the cookie, unless the options have their own. ERR_BADARG, with a
  * sentence. */
-int variables_read_release(const char *const environment[],
-                           struct options *options, struct buf *error) MUST_USE;
+[[nodiscard]] int variables_read_release(const char *const environment[],
+                                         struct options *options,
+                                         struct buf *error);
 
 #endif

@@ -38,20 +38,21 @@ struct cluster_view {
 };
 
 /* Asks the member, after a linearizable read. */
-int cluster_view_ask(struct member_session *session,
-                     struct cluster_view *ret_view) MUST_USE;
+[[nodiscard]] int cluster_view_ask(struct member_session *session,
+                                   struct cluster_view *ret_view);
 
 /* As cluster_view_ask(), but waits up to `timeout_ms` for a cluster version
  * that is about to be raised to 4 or more. A new cluster begins with version 1,
  * and keeps it while a member is missing or is being added. It also waits for
  * the end of a takeover. */
-int cluster_view_await(struct member_session *session, uint32_t timeout_ms,
-                       struct cluster_view *ret_view) MUST_USE;
+[[nodiscard]] int cluster_view_await(struct member_session *session,
+                                     uint32_t timeout_ms,
+                                     struct cluster_view *ret_view);
 
 /* Asks the member what it has in memory, also without a majority. A member of
  * an earlier release has no status. */
-int cluster_view_ask_local(struct member_session *session,
-                           struct cluster_view *ret_view) MUST_USE;
+[[nodiscard]] int cluster_view_ask_local(struct member_session *session,
+                                         struct cluster_view *ret_view);
 
 /* Returns whether the cluster is that cluster, or has taken over its sandboxes
  * by a merge or through PostgreSQL. */
@@ -71,14 +72,14 @@ struct cluster_text cluster_text(uint64_t id);
 
 /* Appends the members, the labels of the workers and the cluster's tables to a
  * manifest. */
-int cluster_save(struct member_session *session,
-                 const struct cluster_view *view,
-                 struct buf *manifest) MUST_USE;
+[[nodiscard]] int cluster_save(struct member_session *session,
+                               const struct cluster_view *view,
+                               struct buf *manifest);
 
 /* Gives the workers their labels, and counts those that the cluster doesn't
  * know. */
-int cluster_restore_labels(struct member_session *session,
-                           const struct manifest *manifest,
-                           uint64_t *ret_skipped) MUST_USE;
+[[nodiscard]] int cluster_restore_labels(struct member_session *session,
+                                         const struct manifest *manifest,
+                                         uint64_t *ret_skipped);
 
 #endif

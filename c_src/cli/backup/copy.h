@@ -9,12 +9,13 @@
 
 /* Before the restore: refuses a target that is the source, or shares its
  * database. */
-int copy_check_target(struct backup_job *job, const struct cluster_view *target,
-                      const struct backup_cluster *source) MUST_USE;
+[[nodiscard]] int copy_check_target(struct backup_job *job,
+                                    const struct cluster_view *target,
+                                    const struct backup_cluster *source);
 
 /* Before a write to the open repository: a copy writes only where the newest
  * backup is its own, or of another copy. */
-int copy_check_repository(struct backup_job *job,
-                          const struct cluster_view *view) MUST_USE;
+[[nodiscard]] int copy_check_repository(struct backup_job *job,
+                                        const struct cluster_view *view);
 
 #endif

@@ -20,8 +20,9 @@ typedef int backup_record_cb(void *arg, const struct listed_record *listed);
 /* Visits the sandboxes of a range, and if that has no end, all conflict copies.
  * The callback may send calls; answers that it doesn't take are awaited and
  * dropped. */
-int backup_list_records(struct member_session *session, struct id_range range,
-                        backup_record_cb *visit, void *arg) MUST_USE;
+[[nodiscard]] int backup_list_records(struct member_session *session,
+                                      struct id_range range,
+                                      backup_record_cb *visit, void *arg);
 
 enum export_outcome {
     EXPORT_READ,
@@ -55,8 +56,9 @@ struct exporter {
 
 /* Reads the states of the records of a range, as backup_list_records(), except
  * of sandboxes that are being imported. */
-int backup_export(struct member_session *session, struct id_range range,
-                  const struct exporter *exporter) MUST_USE;
+[[nodiscard]] int backup_export(struct member_session *session,
+                                struct id_range range,
+                                const struct exporter *exporter);
 
 enum export_change {
     CHANGED_NOTHING,
@@ -66,13 +68,14 @@ enum export_change {
 
 /* Compares a part with the cluster, without reading the part or any evicted
  * sandbox. Since cluster version 5. */
-int backup_compare_part(struct member_session *session,
-                        const struct manifest *manifest, size_t index,
-                        enum export_change *ret_change) MUST_USE;
+[[nodiscard]] int backup_compare_part(struct member_session *session,
+                                      const struct manifest *manifest,
+                                      size_t index,
+                                      enum export_change *ret_change);
 
 /* Fails if the stores lack an evicted sandbox, so that no page had it. `stamps`
  * is the sum of those that the pages had. Since cluster version 5. */
-int backup_verify_evicted(struct member_session *session,
-                          uint64_t stamps) MUST_USE;
+[[nodiscard]] int backup_verify_evicted(struct member_session *session,
+                                        uint64_t stamps);
 
 #endif

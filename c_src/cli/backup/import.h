@@ -37,56 +37,58 @@ struct import {
 
 /* Reads the manifest. The caller closes the import,
  * also after an error; a zeroed import may be closed, too. */
-int import_open(struct import *import, struct backup_job *job,
-                const struct backup_summary *summary) MUST_USE;
+[[nodiscard]] int import_open(struct import *import, struct backup_job *job,
+                              const struct backup_summary *summary);
 void import_close(struct import *import);
 
 /* Finds a sandbox by its id, or a copy by its number, and turns to its part.
  * ERR_NOT_FOUND, without a sentence. */
-int import_find(struct import *import, const struct backup_record *record,
-                size_t *ret_index) MUST_USE;
+[[nodiscard]] int import_find(struct import *import,
+                              const struct backup_record *record,
+                              size_t *ret_index);
 
 /* Visit the parts that may have selected entries; or the entries that are due.
  */
 typedef int import_visit_cb(void *arg, size_t index);
-int import_each_part(struct import *import, import_visit_cb *visit,
-                     void *arg) MUST_USE;
-int import_each_due(struct import *import, import_visit_cb *visit,
-                    void *arg) MUST_USE;
+[[nodiscard]] int import_each_part(struct import *import,
+                                   import_visit_cb *visit, void *arg);
+[[nodiscard]] int import_each_due(struct import *import, import_visit_cb *visit,
+                                  void *arg);
 
 struct manifest_entry import_entry(const struct import *import, size_t index,
                                    struct backup_record *ret_record);
 
-int import_read_erasures(struct import *import) MUST_USE;
+[[nodiscard]] int import_read_erasures(struct import *import);
 
 /* Reads the erasures, and sets `progress` and the counts by them and by the
  * options --sandbox and --prefix. Fails if an option selects nothing. */
-int import_select(struct import *import) MUST_USE;
+[[nodiscard]] int import_select(struct import *import);
 
 /* The same without conflict copies, and skips unreadable states. */
-int import_select_states(struct import *import) MUST_USE;
+[[nodiscard]] int import_select_states(struct import *import);
 
 /* Once the erasures are read: finds a sandbox that is readable and not erased.
  */
-int import_find_id(struct import *import, struct bytes id,
-                   size_t *ret_index) MUST_USE;
+[[nodiscard]] int import_find_id(struct import *import, struct bytes id,
+                                 size_t *ret_index);
 
 /* Leaves out a selected sandbox, with a warning and the exit code 1. */
 void import_skip(struct import *import, size_t index, const char *why);
 
 /* Has a server hold the work in its outbox, unless no write is lost. The record
  * then borrows its options from `options`, which the caller closes. */
-int import_hold_work(const struct import *import, bool is_copy,
-                     struct backup_record *record,
-                     struct buf *options) MUST_USE;
+[[nodiscard]] int import_hold_work(const struct import *import, bool is_copy,
+                                   struct backup_record *record,
+                                   struct buf *options);
 
 /* Replaces `value` by a stored state, without its timers under --no-timers. */
-int import_copy_state(struct import *import, struct bytes id,
-                      struct bytes state, struct buf *value) MUST_USE;
+[[nodiscard]] int import_copy_state(struct import *import, struct bytes id,
+                                    struct bytes state, struct buf *value);
 
 /* Restores the backup into an empty cluster, or continues that. Its epochs
  * continue above `epoch`. `ancestors`: ids of clusters, 64 bits each. */
-int import_cluster(struct import *import, struct member_session *session,
-                   uint64_t epoch, struct bytes ancestors) MUST_USE;
+[[nodiscard]] int import_cluster(struct import *import,
+                                 struct member_session *session, uint64_t epoch,
+                                 struct bytes ancestors);
 
 #endif

@@ -8,7 +8,7 @@
 /* Imports the due sandboxes of the current part into a cluster of version 5
  * that is being restored. Large or unreadable states and conflict copies
  * stay due, for transfer_entries(). */
-int import_pages(struct import *import,
-                 struct member_session *session) MUST_USE;
+[[nodiscard]] int import_pages(struct import *import,
+                               struct member_session *session);
 
 #endif

@@ -7,9 +7,9 @@
 #include "cli/client/job.h"
 
 /* Fails the job if this cluster's backup may not follow the newest backup. */
-int backup_check_lineage(struct backup_job *job,
-                         const struct cluster_view *view,
-                         const struct backup_summary *newest) MUST_USE;
+[[nodiscard]] int backup_check_lineage(struct backup_job *job,
+                                       const struct cluster_view *view,
+                                       const struct backup_summary *newest);
 
 /* Returns whether it may also be in the same series. */
 bool backup_continues_series(const struct cluster_view *view,

@@ -10,8 +10,8 @@
 
 /* Opens or creates the command's repository for a backup of this cluster. It
  * writes nothing if it refuses. */
-int location_open(struct backup_job *job,
-                  const struct cluster_view *view) MUST_USE;
+[[nodiscard]] int location_open(struct backup_job *job,
+                                const struct cluster_view *view);
 
 /* Records that the command's repository has this backup. A failure is only a
  * warning. */

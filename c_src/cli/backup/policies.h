@@ -9,12 +9,12 @@
 #include "registry/enforced.h"
 
 /* Reads them. The caller closes the table, also after an error. */
-int policies_read(const struct manifest *manifest,
-                  struct enforced *ret_all) MUST_USE;
+[[nodiscard]] int policies_read(const struct manifest *manifest,
+                                struct enforced *ret_all);
 
 /* Adds the records that a job selects to the cluster, before its sandboxes. */
-int policies_restore(struct member_session *session,
-                     const struct manifest *manifest,
-                     const struct backup_job *selecting) MUST_USE;
+[[nodiscard]] int policies_restore(struct member_session *session,
+                                   const struct manifest *manifest,
+                                   const struct backup_job *selecting);
 
 #endif

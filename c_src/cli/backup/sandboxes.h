@@ -8,7 +8,7 @@
 
 /* Creates the selected sandboxes in a running cluster. Those that exist restart
  * with the state in the backup. */
-int sandboxes_restore(struct import *import,
-                      const struct cluster_view *target) MUST_USE;
+[[nodiscard]] int sandboxes_restore(struct import *import,
+                                    const struct cluster_view *target);
 
 #endif

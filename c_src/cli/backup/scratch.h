@@ -24,8 +24,8 @@ struct scratch {
 /* Starts the member below `parent`, with space for states of this size. Deletes
  * what killed drills have left there. The caller closes it, also after an
  * error. */
-int scratch_open(struct scratch *scratch, struct backup_job *job,
-                 const char *parent, uint64_t states_size) MUST_USE;
+[[nodiscard]] int scratch_open(struct scratch *scratch, struct backup_job *job,
+                               const char *parent, uint64_t states_size);
 
 /* Kills the member, and deletes its directory. */
 void scratch_close(struct scratch *scratch);

@@ -27,11 +27,11 @@ struct backup_state {
 
 /* Opens the command's repository and backup. The caller closes `states`, also
  * after an error. */
-int backup_states_open(struct backup_states *states,
-                       struct backup_job *job) MUST_USE;
+[[nodiscard]] int backup_states_open(struct backup_states *states,
+                                     struct backup_job *job);
 void backup_states_close(struct backup_states *states);
 
-int backup_states_read(struct backup_states *states, size_t index,
-                       struct backup_state *ret_state) MUST_USE;
+[[nodiscard]] int backup_states_read(struct backup_states *states, size_t index,
+                                     struct backup_state *ret_state);
 
 #endif

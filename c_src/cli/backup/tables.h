@@ -9,12 +9,12 @@
 
 /* Appends them to a manifest. It must follow the states, so that the backup has
  * the policy of each sandbox, and each deployment that wrote a state. */
-int backup_tables_save(struct member_session *session,
-                       struct buf *manifest) MUST_USE;
+[[nodiscard]] int backup_tables_save(struct member_session *session,
+                                     struct buf *manifest);
 
 /* Imports the tables of one stage of the restore `run`. */
-int backup_tables_restore(struct member_session *session,
-                          const struct manifest *manifest,
-                          enum table_stage stage, uint64_t run) MUST_USE;
+[[nodiscard]] int backup_tables_restore(struct member_session *session,
+                                        const struct manifest *manifest,
+                                        enum table_stage stage, uint64_t run);
 
 #endif

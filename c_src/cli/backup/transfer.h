@@ -8,11 +8,12 @@
 
 /* Sends the entries that are IMPORT_DUE, which become IMPORT_DONE. In a running
  * cluster, sandboxes that exist stay IMPORT_DUE. */
-int transfer_entries(struct import *import,
-                     struct member_session *session) MUST_USE;
+[[nodiscard]] int transfer_entries(struct import *import,
+                                   struct member_session *session);
 
 /* Makes a new conflict copy of a sandbox that exists. */
-int transfer_copy(struct import *import, const struct backup_record *copy,
-                  struct bytes state, uint64_t *ret_number) MUST_USE;
+[[nodiscard]] int transfer_copy(struct import *import,
+                                const struct backup_record *copy,
+                                struct bytes state, uint64_t *ret_number);
 
 #endif

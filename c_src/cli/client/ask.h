@@ -31,13 +31,13 @@ void ask_disconnect(struct client *client);
 /* Returns CLI_EXIT_OK, or the program's exit code with a reason in `why`:
  * CLI_EXIT_CONFIG (a local file or setting), CLI_EXIT_UNAVAILABLE,
  * CLI_EXIT_TEMPFAIL (timeout), CLI_EXIT_SOFTWARE. */
-enum cli_exit ask(struct client *client,
-                  const struct question *question) MUST_USE;
+[[nodiscard]] enum cli_exit ask(struct client *client,
+                                const struct question *question);
 
 /* As ask(), for the call that the caller has made in `client->call`. */
-enum cli_exit ask_call(struct client *client) MUST_USE;
+[[nodiscard]] enum cli_exit ask_call(struct client *client);
 
 /* Waits after an answer, and keeps the link. Errors as of ask(). */
-enum cli_exit ask_pause(struct client *client, uint32_t ms) MUST_USE;
+[[nodiscard]] enum cli_exit ask_pause(struct client *client, uint32_t ms);
 
 #endif

@@ -31,8 +31,9 @@ struct connection {
 
 /* Reads the cookie and the certificate. ERR_NOMEM, or ERR_REFUSED with a
  * sentence in `why`. The caller closes it, also after an error. */
-int connection_open(struct connection *connection,
-                    const struct options *options, struct buf *why) MUST_USE;
+[[nodiscard]] int connection_open(struct connection *connection,
+                                  const struct options *options,
+                                  struct buf *why);
 void connection_close(struct connection *connection);
 
 /* Does nothing while it has a link, or is dialling. */

@@ -8,6 +8,7 @@
 #define QUORATE_CLI_CLIENT_JOB_H
 
 #include "backup/repository.h"
+#include "base/attr.h"
 #include "cli/client/session.h"
 #include "cli/commands.h"
 
@@ -25,9 +26,9 @@ struct backup_job {
     bool has_warning;       /* the exit code is 1 */
 };
 
-int backup_job_open(struct backup_job *job, const char *url,
-                    bool may_be_new) MUST_USE;
-int backup_job_connect(struct backup_job *job) MUST_USE;
+[[nodiscard]] int backup_job_open(struct backup_job *job, const char *url,
+                                  bool may_be_new);
+[[nodiscard]] int backup_job_connect(struct backup_job *job);
 
 /* Returns whether the command has --sandbox or --prefix. */
 bool backup_has_selection(const struct backup_job *job);
@@ -62,7 +63,7 @@ struct backup_label {
 struct backup_label backup_label(struct bytes id);
 
 /* Prints the rows by the question of the command. */
-int backup_print_rows(struct backup_job *job) MUST_USE;
+[[nodiscard]] int backup_print_rows(struct backup_job *job);
 
 /* Records the outcome of a backup or a drill in the target's log. `summary`
  * NULL: it has failed. A failure of this call is only a warning. */

@@ -17,11 +17,11 @@ struct jobs_request {
 };
 
 /* The `read_words` of these commands. */
-int jobs_read_words(struct options *options, struct buf *error) MUST_USE;
+[[nodiscard]] int jobs_read_words(struct options *options, struct buf *error);
 
 /* Waits for the result, and prints the progress, or why there is no result. */
-enum cli_exit jobs_carry_out(struct client *client,
-                             const struct jobs_request *request) MUST_USE;
+[[nodiscard]] enum cli_exit jobs_carry_out(struct client *client,
+                                           const struct jobs_request *request);
 
 /* Continues a line on standard error that has said what matches: asks whether
  * to `verb` it, unless --yes is given. Without a terminal it prints `refusal`.

@@ -22,11 +22,12 @@ void pages_close(struct pages *pages);
 void pages_put_options(const struct pages *pages, struct buf *out);
 
 /* Asks for the next rows, as ask() does. */
-enum cli_exit pages_ask(struct pages *pages, struct client *client) MUST_USE;
+[[nodiscard]] enum cli_exit pages_ask(struct pages *pages,
+                                      struct client *client);
 
 /* Moves past the rows of an answer. *ret_has_more: there may be further ones.
  * ERR_MALFORMED: not a list of such rows; or errors of the buffer. */
-int pages_take(struct pages *pages, struct bytes answer,
-               bool *ret_has_more) MUST_USE;
+[[nodiscard]] int pages_take(struct pages *pages, struct bytes answer,
+                             bool *ret_has_more);
 
 #endif

@@ -28,10 +28,10 @@ struct member_session;
  * Connects with the first call. Errors, here and below, append a sentence to
  * `error`: ERR_REFUSED (configuration), ERR_CLOSED (no member answers),
  * ERR_TIMEOUT (also after a signal), ERR_NOMEM. */
-int session_new(const struct options *options,
-                const struct options_target *target, uint32_t timeout_ms,
-                struct buf *error,
-                struct member_session **ret_session) MUST_USE;
+[[nodiscard]] int session_new(const struct options *options,
+                              const struct options_target *target,
+                              uint32_t timeout_ms, struct buf *error,
+                              struct member_session **ret_session);
 void session_free(struct member_session *session); /* NULL is allowed */
 
 /* From now on nothing is repeated, a lost link ends the session, and all waits
@@ -53,21 +53,21 @@ struct term_map *session_begin_backup(struct member_session *session,
                                       const char *function, uint32_t arity);
 
 /* At most SESSION_CALLS_MAX calls may wait for their answers. */
-int session_send(struct member_session *session, uint64_t user) MUST_USE;
+[[nodiscard]] int session_send(struct member_session *session, uint64_t user);
 size_t session_pending(const struct member_session *session);
 
 /* Sends what is due, and waits for 50 ms or until something happens. */
-int session_poll(struct member_session *session) MUST_USE;
+[[nodiscard]] int session_poll(struct member_session *session);
 bool session_has_answer(const struct member_session *session);
 
 /* Waits for the answer to any call. After an error the answer is empty. */
-int session_take(struct member_session *session,
-                 struct session_answer *ret_answer) MUST_USE;
+[[nodiscard]] int session_take(struct member_session *session,
+                               struct session_answer *ret_answer);
 
 /* Sends the call, and waits for its answer. Answers to earlier calls are
  * dropped. */
-int session_call(struct member_session *session,
-                 struct session_answer *ret_answer) MUST_USE;
+[[nodiscard]] int session_call(struct member_session *session,
+                               struct session_answer *ret_answer);
 
 /* Appends a sentence about an answer that the caller did not expect, and
  * returns the error for it: ERR_REFUSED, ERR_TIMEOUT, ERR_NO_SPACE or
@@ -76,18 +76,19 @@ int session_unexpected(struct member_session *session,
                        const struct session_answer *answer);
 
 /* session_call() that expects no error but `allowed`, which may be "". */
-int session_call_allowing(struct member_session *session, const char *allowed,
-                          struct session_answer *ret_answer) MUST_USE;
+[[nodiscard]] int session_call_allowing(struct member_session *session,
+                                        const char *allowed,
+                                        struct session_answer *ret_answer);
 
 /* Begins a call without arguments, followed by session_call(). */
-int session_ask(struct member_session *session, const char *module,
-                const char *function,
-                struct session_answer *ret_answer) MUST_USE;
+[[nodiscard]] int session_ask(struct member_session *session,
+                              const char *module, const char *function,
+                              struct session_answer *ret_answer);
 
 /* session_call() for a call whose answer is `ok`. */
-int session_call_ok(struct member_session *session) MUST_USE;
+[[nodiscard]] int session_call_ok(struct member_session *session);
 
 /* Waits, and keeps the link. */
-int session_pause(struct member_session *session, uint32_t ms) MUST_USE;
+[[nodiscard]] int session_pause(struct member_session *session, uint32_t ms);
 
 #endif

@@ -8,7 +8,7 @@
 /* As ask(), for state_at of the command's sandbox. For a server the answer is
  * the newest version whose state differs from the present state.
  * `*ret_is_server` is false if the first answer had no value of a server. */
-enum cli_exit state_ask_previous(struct client *client,
-                                 bool *ret_is_server) MUST_USE;
+[[nodiscard]] enum cli_exit state_ask_previous(struct client *client,
+                                               bool *ret_is_server);
 
 #endif

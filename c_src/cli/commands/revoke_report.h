@@ -9,7 +9,7 @@
 /* Runs the command's question, and reports on standard error. `entries` are the
  * certificates (security/revocations.h). CLI_EXIT_TEMPFAIL also if they are
  * revoked, but a link is known to be still open. */
-enum cli_exit revoke_with_report(const struct options *options,
-                                 struct bytes entries) MUST_USE;
+[[nodiscard]] enum cli_exit revoke_with_report(const struct options *options,
+                                               struct bytes entries);
 
 #endif

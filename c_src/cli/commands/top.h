@@ -3,7 +3,6 @@
 #ifndef QUORATE_CLI_COMMANDS_TOP_H
 #define QUORATE_CLI_COMMANDS_TOP_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "metrics/heaviest.h"
@@ -37,7 +36,7 @@ struct top_page {
 void top_put_page(const struct top_page *page, struct buf *text);
 
 /* Writes all answers as one JSON document. */
-int top_put_json(const struct top_page *page, struct buf *text) MUST_USE;
+[[nodiscard]] int top_put_json(const struct top_page *page, struct buf *text);
 
 /* top_curves.c: current load and graphs of the last 15 minutes. */
 void top_put_curves(const struct top_page *page, struct buf *text);

@@ -3,7 +3,6 @@
 #ifndef QUORATE_CLI_COMMANDS_VERIFY_H
 #define QUORATE_CLI_COMMANDS_VERIFY_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "cli/arguments/options.h"
 #include "verify/proof.h"
@@ -42,15 +41,15 @@ struct verify_show {
 
 /* verify_states.c: adds the replicas on disk, for members whose data
  * directories were given. The proof must have all journals. ERR_NOMEM. */
-int verify_states(const struct options_local *local,
-                  struct proof *proof) MUST_USE;
+[[nodiscard]] int verify_states(const struct options_local *local,
+                                struct proof *proof);
 
 /* Adds a finding; the callback of proof_check(). `arg` is a verify_show. */
 void verify_show_finding(void *arg, const struct proof_finding *finding);
 
 /* Prints everything to standard output. ERR_IO, ERR_NOMEM, ERR_LIMIT. */
-int verify_show_print(struct verify_show *show,
-                      const struct proof_counts *counts) MUST_USE;
+[[nodiscard]] int verify_show_print(struct verify_show *show,
+                                    const struct proof_counts *counts);
 
 /* Returns "ok", or the worst kind of finding. */
 const char *verify_verdict(const struct proof_counts *counts);

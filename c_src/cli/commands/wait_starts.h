@@ -25,7 +25,7 @@ void wait_starts_finish(struct wait_starts *starts, bool has_passed);
 
 /* Asks a member that is ready. Returns as ask() does, and CLI_EXIT_TEMPFAIL
  * with a reason while the condition doesn't hold. */
-enum cli_exit wait_starts_look(struct client *client,
-                               struct wait_starts *starts) MUST_USE;
+[[nodiscard]] enum cli_exit wait_starts_look(struct client *client,
+                                             struct wait_starts *starts);
 
 #endif

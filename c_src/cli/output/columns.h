@@ -3,6 +3,7 @@
 #ifndef QUORATE_CLI_OUTPUT_COLUMNS_H
 #define QUORATE_CLI_OUTPUT_COLUMNS_H
 
+#include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
 

@@ -3,7 +3,6 @@
 #ifndef QUORATE_CLI_OUTPUT_LOG_SHOW_H
 #define QUORATE_CLI_OUTPUT_LOG_SHOW_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "cli/arguments/options.h"
 #include "store/wal/wal_walk.h"
@@ -40,12 +39,14 @@ void log_show_init(struct log_show *show, enum options_output form,
 void log_show_close(struct log_show *show);
 
 /* Add a file and a record. ERR_NOMEM, ERR_LIMIT. */
-int log_show_file(void *arg, const struct wal_walk_file *file) MUST_USE;
-int log_show_record(void *arg, const struct wal_walk_record *record) MUST_USE;
+[[nodiscard]] int log_show_file(void *arg, const struct wal_walk_file *file);
+[[nodiscard]] int log_show_record(void *arg,
+                                  const struct wal_walk_record *record);
 
 /* Prints the complete output. `problem` describes an error in the log, or is
  * empty. */
-int log_show_print(struct log_show *show, const struct wal_walk *walk,
-                   struct bytes problem) MUST_USE;
+[[nodiscard]] int log_show_print(struct log_show *show,
+                                 const struct wal_walk *walk,
+                                 struct bytes problem);
 
 #endif

@@ -7,7 +7,7 @@
 #include "recovery/recover.h"
 
 /* Prints the plan. */
-int recover_show(struct recover *recover, enum options_output form,
-                 struct buf *error) MUST_USE;
+[[nodiscard]] int recover_show(struct recover *recover,
+                               enum options_output form, struct buf *error);
 
 #endif

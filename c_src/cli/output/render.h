@@ -13,8 +13,8 @@
 
 /* Appends the answer to a question, a validated raw term. ERR_MALFORMED:
  * another kind of answer; or errors of the buffer. */
-int render(struct buf *text, const struct question *question,
-           enum options_output output, struct bytes answer) MUST_USE;
+[[nodiscard]] int render(struct buf *text, const struct question *question,
+                         enum options_output output, struct bytes answer);
 
 /* Returns Value of {ok, Value}, and any other answer as it is. */
 struct bytes render_unwrap(struct bytes answer);
@@ -36,11 +36,11 @@ void render_json(struct buf *text, const char *name, const char *key,
 
 /* Writes a text to standard output, and closes it. ERR_IO, or the error of the
  * buffer, in which case nothing is written. */
-int print_and_close(struct buf *text) MUST_USE;
+[[nodiscard]] int print_and_close(struct buf *text);
 
 /* render() to standard output. */
-int print_answer(const struct question *question, enum options_output output,
-                 struct bytes answer) MUST_USE;
+[[nodiscard]] int print_answer(const struct question *question,
+                               enum options_output output, struct bytes answer);
 
 /* A list that is printed in parts. All but the first two fields begin as zeros.
  */
@@ -55,8 +55,8 @@ struct long_list {
 /* Prints further rows, as print_answer() would, but columns may become wider.
  * Without the last part, the JSON document is incomplete. `rows` may be empty.
  */
-int print_rows(struct long_list *list, struct bytes rows,
-               bool is_last) MUST_USE;
+[[nodiscard]] int print_rows(struct long_list *list, struct bytes rows,
+                             bool is_last);
 
 /* Writes "quorate: " and a sentence to standard error. */
 void print_sentence(const struct buf *sentence);

@@ -80,7 +80,7 @@ static void put_keys_of_pairs(struct buf *text, struct bytes raw)
 {
     struct words words = {.text = text, .start = text->size};
 
-    (void)!config_each_pair(raw, add_key, &words); /* as far as it goes */
+    (void)config_each_pair(raw, add_key, &words); /* as far as it goes */
 }
 
 /* Appends a key, or a list of keys. */
@@ -121,7 +121,7 @@ static void put_fields(struct buf *text, struct bytes raw,
 {
     struct words words = {.text = text, .start = text->size, .fields = fields};
 
-    (void)!config_each_pair(raw, add_field, &words); /* as far as it goes */
+    (void)config_each_pair(raw, add_field, &words); /* as far as it goes */
 }
 
 /* The arguments of a policy's functions may be credentials. */

@@ -48,8 +48,8 @@ void audit_end(struct node *node, struct audit_entry *entry,
  * (ERR_BUSY), or if the member exits first. */
 typedef void audit_read_cb(struct node *node, uint64_t number, int rv,
                            struct bytes records);
-int audit_read(struct node *node, uint32_t limit, audit_read_cb *done,
-               uint64_t number) MUST_USE;
+[[nodiscard]] int audit_read(struct node *node, uint32_t limit,
+                             audit_read_cb *done, uint64_t number);
 
 /* Returns why records don't reach the disk, or NULL. */
 const char *audit_problem(const struct node *node);
@@ -62,7 +62,7 @@ struct audit_command {
 
 /* Records a successful command in the data directory of a stopped member.
  * Blocks, and returns 0 or an errno. */
-int audit_record_command(const char *dir,
-                         const struct audit_command *command) MUST_USE;
+[[nodiscard]] int audit_record_command(const char *dir,
+                                       const struct audit_command *command);
 
 #endif

@@ -304,7 +304,7 @@ void audit_answered(struct node *node, struct audit_entry *entry,
         etf_take_atom(&reader, "error")) {
         if (etf_read_atom(&reader, &name) != 0 &&
             etf_read_tuple(&reader, &arity) == 0 && arity > 0) {
-            (void)!etf_read_atom(&reader, &name); /* otherwise it stays */
+            (void)etf_read_atom(&reader, &name); /* otherwise it stays */
         }
         (void)snprintf(result, sizeof(result), "error: %.*s", (int)name.size,
                        name.data);

@@ -50,7 +50,8 @@ void audit_put_field(struct buf *line, enum audit_field field,
 void audit_put_count(struct buf *line, uint64_t count);
 
 /* Parses a line without its end. False: it is no record. */
-bool audit_parse(struct bytes line, struct audit_record *ret_record) MUST_USE;
+[[nodiscard]] bool audit_parse(struct bytes line,
+                               struct audit_record *ret_record);
 
 /* Appends the map of quorate:audit_log(). */
 void audit_put_term(struct buf *term, const struct audit_record *record);
@@ -83,8 +84,8 @@ struct audit_written audit_write(const struct audit_files *files,
                                  enum audit_series series, struct bytes lines);
 
 /* Appends a list of maps, the oldest first. ERR_IO, ERR_NOMEM, ERR_LIMIT. */
-int audit_read_files(const struct audit_files *files, uint32_t limit,
-                     struct buf *term) MUST_USE;
+[[nodiscard]] int audit_read_files(const struct audit_files *files,
+                                   uint32_t limit, struct buf *term);
 
 /* --- entries.c and audit_log.c -------------------------------------------- */
 

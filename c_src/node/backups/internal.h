@@ -52,9 +52,10 @@ void exports_note_size(struct node *node, size_t size);
 
 /* Keeps the value of a read, if it has one, in a blob that the caller releases.
  * ERR_NOMEM. */
-int exports_keep_value(struct node *node, const struct state_completion *done,
-                       struct blob **ret_blob,
-                       struct bytes *ret_value) MUST_USE;
+[[nodiscard]] int exports_keep_value(struct node *node,
+                                     const struct state_completion *done,
+                                     struct blob **ret_blob,
+                                     struct bytes *ret_value);
 
 /* export_page.c */
 void export_pages_turn(struct node *node);

@@ -80,17 +80,18 @@ struct request_source {
 
 /* Makes a request with decoded arguments, and describes errors in `why`.
  * ERR_BADARG, ERR_NOMEM, ERR_BUSY. */
-int request_new(struct node *node, const struct request_source *source,
-                struct buf *why, struct request **ret_request) MUST_USE;
+[[nodiscard]] int request_new(struct node *node,
+                              const struct request_source *source,
+                              struct buf *why, struct request **ret_request);
 
 /* Adds a request to a link, with a number and a deadline. After ERR_BUSY or
  * ERR_NOMEM the caller must call request_drop(). */
-int request_enter(struct node *node, struct request *request, struct link *link,
-                  uint64_t timeout_ms) MUST_USE;
+[[nodiscard]] int request_enter(struct node *node, struct request *request,
+                                struct link *link, uint64_t timeout_ms);
 
 /* Gives a request a new number. After ERR_NOMEM the request still needs its
  * end. */
-int request_renumber(struct node *node, struct request *request) MUST_USE;
+[[nodiscard]] int request_renumber(struct node *node, struct request *request);
 
 /* Starts a request that was entered, after the validation of its state. */
 void request_proceed(struct node *node, struct request *request);
@@ -136,12 +137,14 @@ void forwards_decline(struct node *node, struct link *link, uint64_t number,
                       bool is_lost);
 /* Messages of members: a forwarded call; the answer to one; the refusal of
  * one. */
-int forwards_receive(struct node *node, struct link *link, struct bytes body,
-                     struct blob *shared) MUST_USE;
-int forwards_receive_result(struct node *node, struct link *link,
-                            struct bytes body, struct blob *shared) MUST_USE;
-int forwards_receive_refusal(struct node *node, struct link *link,
-                             struct bytes body, struct blob *shared) MUST_USE;
+[[nodiscard]] int forwards_receive(struct node *node, struct link *link,
+                                   struct bytes body, struct blob *shared);
+[[nodiscard]] int forwards_receive_result(struct node *node, struct link *link,
+                                          struct bytes body,
+                                          struct blob *shared);
+[[nodiscard]] int forwards_receive_refusal(struct node *node, struct link *link,
+                                           struct bytes body,
+                                           struct blob *shared);
 
 /* absence.c: whether this call may not answer `[]` or `not_found` yet, and
  * whether node->result is such an answer. */
@@ -180,8 +183,9 @@ void traces_arrive(struct node *node, const struct call *call);
 void traces_take_option(struct node *node, const struct api_request *api);
 /* Replaces a new request by one without the option, which must be neither
  * stored nor forwarded. Errors as of request_new(); the request stays then. */
-int traces_remove_option(struct node *node, struct request **request,
-                         struct buf *why) MUST_USE;
+[[nodiscard]] int traces_remove_option(struct node *node,
+                                       struct request **request,
+                                       struct buf *why);
 void traces_adopt(struct node *node, struct request *request,
                   const struct trace_context *parent, uint64_t arrived_us);
 /* Returns the context for the leader, in the phase FORWARD. */
@@ -239,8 +243,10 @@ void long_polls_caller_down(struct node *node, struct link *link,
                             const struct inbox_event *event);
 void long_polls_unwatched(struct node *node, struct link *link,
                           const struct inbox_event *event);
-int long_polls_receive_cancel(struct node *node, struct link *link,
-                              struct bytes body, struct blob *shared) MUST_USE;
+[[nodiscard]] int long_polls_receive_cancel(struct node *node,
+                                            struct link *link,
+                                            struct bytes body,
+                                            struct blob *shared);
 
 /* evicted_reads.c. If a read can't begin, none is wanted any more. */
 bool evicted_read_is_wanted(const struct request *request);
@@ -254,8 +260,9 @@ extern const struct metric calls_metrics[];
 
 /* trees.c: replaces a creation that has the option `tree`, and has not been
  * entered yet. Errors are those of request_new(). */
-int trees_wrap_creation(struct node *node, struct request **request,
-                        struct buf *why) MUST_USE;
+[[nodiscard]] int trees_wrap_creation(struct node *node,
+                                      struct request **request,
+                                      struct buf *why);
 /* Returns whether this leader would reject a change, or unwrap a tree. */
 bool trees_need_newer_leader(const struct node *node,
                              const struct api_request *api,

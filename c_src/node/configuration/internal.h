@@ -26,24 +26,28 @@ struct config_text {
     uint8_t room[CONFIG_KEY_SIZE_MAX];
 };
 
-int config_input_key(struct bytes raw, struct config_text *ret_key,
-                     struct buf *answer) MUST_USE;
+[[nodiscard]] int config_input_key(struct bytes raw,
+                                   struct config_text *ret_key,
+                                   struct buf *answer);
 /* The label is empty if `raw` is. */
-int config_input_label(struct bytes raw, struct config_text *ret_label,
-                       struct buf *answer) MUST_USE;
+[[nodiscard]] int config_input_label(struct bytes raw,
+                                     struct config_text *ret_label,
+                                     struct buf *answer);
 
 /* Sets `ret_table`, which the caller closes, to the table of a revision, or of
  * `current`. */
-int config_input_revision(const struct node *node, struct bytes raw,
-                          struct buf *ret_table, struct buf *answer) MUST_USE;
+[[nodiscard]] int config_input_revision(const struct node *node,
+                                        struct bytes raw, struct buf *ret_table,
+                                        struct buf *answer);
 
 /* Appends the patch of `set` or `delete`. ERR_LIMIT, ERR_NOMEM. */
-int config_input_patch(struct node *node, const struct api_request *api,
-                       struct buf *patch, struct buf *answer) MUST_USE;
+[[nodiscard]] int config_input_patch(struct node *node,
+                                     const struct api_request *api,
+                                     struct buf *patch, struct buf *answer);
 
 /* Appends the table of another cluster, after checking its terms. */
-int config_input_table(struct node *node, struct bytes raw, struct buf *table,
-                       struct buf *answer) MUST_USE;
+[[nodiscard]] int config_input_table(struct node *node, struct bytes raw,
+                                     struct buf *table, struct buf *answer);
 
 /* --- reads.c -------------------------------------------------------------- */
 

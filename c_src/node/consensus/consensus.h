@@ -15,7 +15,6 @@
 #ifndef QUORATE_NODE_CONSENSUS_CONSENSUS_H
 #define QUORATE_NODE_CONSENSUS_CONSENSUS_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "base/list.h"
@@ -39,8 +38,9 @@ struct consensus_config {
 };
 
 /* Restores the state and the log from disk. On error appends a sentence. */
-int consensus_open(struct node *node, const struct consensus_config *config,
-                   struct buf *error) MUST_USE;
+[[nodiscard]] int consensus_open(struct node *node,
+                                 const struct consensus_config *config,
+                                 struct buf *error);
 
 /* Returns the last entry of the snapshot restored at the start; 0: none. */
 uint64_t consensus_restored_index(const struct node *node);
@@ -67,8 +67,9 @@ typedef void proposal_done_fn(struct node *node, void *arg,
  * nothing was added, and `done` is not called. Otherwise it is called once, and
  * never from within consensus_propose(), consensus_submit() or
  * consensus_settle(). So the caller may note the proposal after the call. */
-int consensus_propose(struct node *node, const struct command *command,
-                      proposal_done_fn *done, void *arg) MUST_USE;
+[[nodiscard]] int consensus_propose(struct node *node,
+                                    const struct command *command,
+                                    proposal_done_fn *done, void *arg);
 
 /* Proposes a command, or sends it to the leader. It may get lost; the caller
  * repeats it if it matters. */
@@ -178,12 +179,12 @@ const struct membership *consensus_membership(const struct node *node);
 bool consensus_is_membership_committed(const struct node *node);
 /* Proposes a membership; leader only. ERR_NOT_LEADER, ERR_BUSY, ERR_LIMIT,
  * ERR_BADARG. */
-int consensus_change_membership(struct node *node,
-                                const struct membership *target) MUST_USE;
+[[nodiscard]] int consensus_change_membership(struct node *node,
+                                              const struct membership *target);
 
 /* Transfers the leadership to this voter; ERR_NOT_LEADER, ERR_BUSY,
  * ERR_NOT_FOUND. */
-int consensus_transfer(struct node *node, uint64_t member_id) MUST_USE;
+[[nodiscard]] int consensus_transfer(struct node *node, uint64_t member_id);
 void consensus_step_down(struct node *node); /* to any voter, if possible */
 
 /* Changes since the last look. The reader clears them. */

@@ -113,7 +113,7 @@ void consensus_send_outgoing(struct node *node);
 /* Tells the parts if Raft has refused a batch. No part may be on the stack. */
 void consensus_report_refusal(struct node *node);
 /* Proposes a batch from another member: 0 or ERR_MALFORMED. */
-int consensus_submit_batch(struct node *node, struct bytes batch) MUST_USE;
+[[nodiscard]] int consensus_submit_batch(struct node *node, struct bytes batch);
 /* Tells the proposers in a list that their commands were lost. */
 void consensus_drop_proposals(struct node *node, struct list *proposals);
 

@@ -12,7 +12,6 @@
 #ifndef QUORATE_NODE_CONSENSUS_SNAPSHOT_H
 #define QUORATE_NODE_CONSENSUS_SNAPSHOT_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/list.h"
 #include "command/command.h"
@@ -71,12 +70,12 @@ struct consensus_snapshot {
 /* Restores the newest intact snapshot, and logs damaged ones. `ret_snapshot`
  * has index 0 if there is none; `ret_error` then describes the damage of the
  * newest one, if any. ERR_IO, ERR_NOMEM: the member can't start. */
-int consensus_snapshot_restore(struct node *node,
-                               struct raft_snapshot *ret_snapshot,
-                               struct buf *ret_error) MUST_USE;
+[[nodiscard]] int consensus_snapshot_restore(struct node *node,
+                                             struct raft_snapshot *ret_snapshot,
+                                             struct buf *ret_error);
 
 /* Starts the disk thread. */
-int consensus_snapshot_open(struct node *node, struct buf *error) MUST_USE;
+[[nodiscard]] int consensus_snapshot_open(struct node *node, struct buf *error);
 void consensus_snapshot_close(struct node *node); /* also if it isn't open */
 
 /* Handles the results of the disk thread, and continues what is in progress. */
@@ -101,7 +100,7 @@ void consensus_snapshot_move_tick(struct node *node);
 void consensus_snapshot_move_close(struct node *node);
 
 /* Begins to build a machine from the received snapshot on disk. */
-int consensus_snapshot_load(struct node *node) MUST_USE;
+[[nodiscard]] int consensus_snapshot_load(struct node *node);
 void consensus_snapshot_take_apart(
     struct node *node); /* frees a piece of `old` */
 void consensus_snapshot_install_close(struct node *node);

@@ -61,8 +61,8 @@ struct dashboard_found dashboard_scan(struct node *node,
                                       const struct eviction_query *query);
 
 /* False: the answer is pending, or is the error now. */
-bool dashboard_has_found(struct http_answer *answer,
-                         const struct dashboard_found *found) MUST_USE;
+[[nodiscard]] bool dashboard_has_found(struct http_answer *answer,
+                                       const struct dashboard_found *found);
 
 struct dashboard_sandbox {
     const struct sandbox *sandbox; /* NULL: there is none */
@@ -71,9 +71,10 @@ struct dashboard_sandbox {
 };
 
 /* Finds a sandbox, evicted or not. Returns as dashboard_has_found(). */
-bool dashboard_find(struct node *node, const struct http_request *request,
-                    struct http_answer *answer, struct bytes id,
-                    struct dashboard_sandbox *ret) MUST_USE;
+[[nodiscard]] bool dashboard_find(struct node *node,
+                                  const struct http_request *request,
+                                  struct http_answer *answer, struct bytes id,
+                                  struct dashboard_sandbox *ret);
 
 /* Lets a page wait for something else; NULL: too many pages wait. The caller
  * ends the wait with dashboard_release(), or drops the page with
@@ -105,10 +106,10 @@ void dashboard_refuse(struct http_answer *answer, unsigned status,
                       const char *message);
 
 /* Reads the parameter `id` into `room`. False: the request was refused. */
-bool dashboard_read_id(const struct http_request *request,
-                       char room[HTTP_TARGET_SIZE_MAX],
-                       struct http_answer *answer,
-                       struct bytes *ret_id) MUST_USE;
+[[nodiscard]] bool dashboard_read_id(const struct http_request *request,
+                                     char room[HTTP_TARGET_SIZE_MAX],
+                                     struct http_answer *answer,
+                                     struct bytes *ret_id);
 
 /* Appends an id as a query has it. Unlike a JSON string, that is exact also for
  * ids that are not UTF-8. */

@@ -6,7 +6,6 @@
 #ifndef QUORATE_NODE_DASHBOARD_PAST_OWNERS_H
 #define QUORATE_NODE_DASHBOARD_PAST_OWNERS_H
 
-#include "base/attr.h"
 #include "base/bytes.h"
 #include "base/map.h"
 #include "placement/heat.h"
@@ -31,8 +30,8 @@ struct past_owners {
 };
 
 /* `capacity` is a multiple of 4. ERR_NOMEM; nothing is kept then. */
-int past_owners_init(struct past_owners *owners, size_t capacity,
-                     uint64_t seed) MUST_USE;
+[[nodiscard]] int past_owners_init(struct past_owners *owners, size_t capacity,
+                                   uint64_t seed);
 void past_owners_close(struct past_owners *owners);
 
 /* Adds a record, and drops the oldest record of a full ring. */

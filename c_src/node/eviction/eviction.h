@@ -61,13 +61,13 @@ uint64_t eviction_soon_ms(const struct node *node);
 /* `entry` NULL and `rv` 0: the id is in the registry, or has no sandbox. */
 typedef void eviction_found_fn(struct node *node, void *arg, int rv,
                                const struct entry *entry);
-int eviction_find(struct node *node, struct bytes id, eviction_found_fn *found,
-                  void *arg) MUST_USE;
+[[nodiscard]] int eviction_find(struct node *node, struct bytes id,
+                                eviction_found_fn *found, void *arg);
 
 /* As eviction_find(), but an evicted sandbox is loaded first, so `entry` is
  * always NULL. `found` may be NULL. ERR_LIMIT: the registry is full. */
-int eviction_load(struct node *node, struct bytes id, eviction_found_fn *found,
-                  void *arg) MUST_USE;
+[[nodiscard]] int eviction_load(struct node *node, struct bytes id,
+                                eviction_found_fn *found, void *arg);
 
 /* Returns the LOAD for an entry that a callback has just got. */
 struct command eviction_load_command(const struct node *node,
@@ -97,8 +97,9 @@ struct eviction_page {
 /* `page` is NULL after an error. */
 typedef void eviction_page_fn(struct node *node, void *arg, int rv,
                               const struct eviction_page *page);
-int eviction_scan(struct node *node, const struct eviction_query *query,
-                  eviction_page_fn *done, void *arg) MUST_USE;
+[[nodiscard]] int eviction_scan(struct node *node,
+                                const struct eviction_query *query,
+                                eviction_page_fn *done, void *arg);
 
 /* Returns whether a listing needs eviction_scan(). */
 bool eviction_has_any(const struct node *node, enum record_kind kind);

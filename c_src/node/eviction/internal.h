@@ -126,8 +126,8 @@ bool eviction_leads(const struct node *node);
 /* NULL: this member has no such store. */
 const struct entry_store_ops *eviction_store(const struct node *node,
                                              enum entry_store store);
-int eviction_start(struct node *node, enum entry_store store,
-                   struct entry_job *job) MUST_USE;
+[[nodiscard]] int eviction_start(struct node *node, enum entry_store store,
+                                 struct entry_job *job);
 /* Returns whether the registry and the workers can take more sandboxes. */
 bool eviction_has_room(const struct node *node);
 /* Returns whether the rest of the registry is reserved for calls and due
@@ -139,8 +139,8 @@ void reads_restart(struct node *node);
 void reads_close(struct node *node);
 
 /* As eviction_load(), with an entry that is the newest of its store now. */
-int loads_begin(struct node *node, const struct entry *entry,
-                eviction_found_fn *found, void *arg) MUST_USE;
+[[nodiscard]] int loads_begin(struct node *node, const struct entry *entry,
+                              eviction_found_fn *found, void *arg);
 void loads_continue(struct node *node);
 
 void evictor_open(struct node *node);
@@ -153,8 +153,8 @@ void bucket_checks_turn(struct node *node);
  * should match now; ERR_NOT_FOUND: no removals explain the difference. */
 typedef void leftovers_done_fn(struct node *node, struct bucket_check *check,
                                int rv);
-int leftovers_bury(struct node *node, struct bucket_check *check,
-                   leftovers_done_fn *done) MUST_USE;
+[[nodiscard]] int leftovers_bury(struct node *node, struct bucket_check *check,
+                                 leftovers_done_fn *done);
 void leftovers_close(struct node *node);
 void bucket_audit_turn(struct node *node);
 

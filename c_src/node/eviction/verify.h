@@ -21,8 +21,8 @@ typedef void bucket_verdict_fn(struct node *node, void *arg,
 
 /* Works on any member, in any condition of the bucket, and changes nothing.
  * `read` may be NULL; it gets the entries that the verdict is about. */
-int bucket_verify(struct node *node, enum entry_store store, uint32_t bucket,
-                  bucket_page_fn *read, bucket_verdict_fn *done,
-                  void *arg) MUST_USE;
+[[nodiscard]] int bucket_verify(struct node *node, enum entry_store store,
+                                uint32_t bucket, bucket_page_fn *read,
+                                bucket_verdict_fn *done, void *arg);
 
 #endif

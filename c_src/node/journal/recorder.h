@@ -5,7 +5,6 @@
 #ifndef QUORATE_NODE_JOURNAL_RECORDER_H
 #define QUORATE_NODE_JOURNAL_RECORDER_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "command/command.h"
 #include "io/sys.h"
@@ -40,7 +39,7 @@ struct recorder_choice {
 
 /* Locks the directory of the journal, if it has one of its own. Errors and
  * texts are those of sys_lock_dir(). */
-int recorder_lock(struct node *node, struct buf *error) MUST_USE;
+[[nodiscard]] int recorder_lock(struct node *node, struct buf *error);
 
 /* Opens the journal after the state was restored. On error the member continues
  * without a journal, and logs it. `cluster`: its number; 0: not known yet. */

@@ -4,7 +4,6 @@
 #define QUORATE_NODE_LINKS_ACCESS_H
 
 #include "api/request.h"
-#include "base/attr.h"
 #include "base/bytes.h"
 #include "security/role.h"
 
@@ -22,17 +21,19 @@ bool access_may_manage(const struct link *link);
 bool access_is_audited(const struct link *link, const struct api_request *api);
 
 /* Returns whether a peer may make this call. */
-bool access_allows_call(struct node *node, const struct link *link,
-                        const struct api_request *api) MUST_USE;
+[[nodiscard]] bool access_allows_call(struct node *node,
+                                      const struct link *link,
+                                      const struct api_request *api);
 
 /* Returns whether a peer may send a message {quorate, 1, Kind, Body}. */
-bool access_allows_message(struct node *node, const struct link *link,
-                           enum security_right right,
-                           struct bytes kind) MUST_USE;
+[[nodiscard]] bool access_allows_message(struct node *node,
+                                         const struct link *link,
+                                         enum security_right right,
+                                         struct bytes kind);
 
 /* Returns whether the raw term `pid` is a pid of the peer's own node. A node
  * may not speak for the processes of another one. */
-bool access_allows_pid(struct node *node, const struct link *link,
-                       struct bytes pid, const char *kind) MUST_USE;
+[[nodiscard]] bool access_allows_pid(struct node *node, const struct link *link,
+                                     struct bytes pid, const char *kind);
 
 #endif

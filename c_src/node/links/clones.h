@@ -29,8 +29,8 @@ bool clones_suspect(struct node *node, struct link *link);
 /* Send and handle the message `processes`: the creation of each member to which
  * the sender has a link. */
 void clones_tell(struct node *node);
-int clones_receive(struct node *node, struct link *link, struct bytes content,
-                   struct blob *shared) MUST_USE;
+[[nodiscard]] int clones_receive(struct node *node, struct link *link,
+                                 struct bytes content, struct blob *shared);
 
 /* Returns the IP address of a clone that is trying to connect, or NULL. */
 const char *clones_address(const struct node *node,

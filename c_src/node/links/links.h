@@ -11,7 +11,6 @@
 #ifndef QUORATE_NODE_LINKS_LINKS_H
 #define QUORATE_NODE_LINKS_LINKS_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "base/list.h"
@@ -75,11 +74,11 @@ extern const struct part links_part;
 
 /* Listens with the settings and the cookies; afterwards the port is known. On
  * error appends a sentence. */
-int links_listen(struct node *node, struct buf *error) MUST_USE;
+[[nodiscard]] int links_listen(struct node *node, struct buf *error);
 
 /* Read the secrets of links. On error they append a sentence. */
-int links_read_cookies(struct node *node, struct buf *error) MUST_USE;
-int links_open_tls(struct node *node, struct buf *error) MUST_USE;
+[[nodiscard]] int links_read_cookies(struct node *node, struct buf *error);
+[[nodiscard]] int links_open_tls(struct node *node, struct buf *error);
 /* Read both again, or only the TLS files, for new links. */
 void links_reload_secrets(struct node *node);
 void links_reload_tls(struct node *node);
@@ -137,13 +136,14 @@ void links_send_binary(struct node *node, struct link *link, const char *kind,
 /* Sends {quorate, 1, Kind, Body} to a member. A big body is sent in chunks,
  * which later messages can overtake; it is not copied if it has a blob, which
  * may be NULL. ERR_BUSY: too much is being sent; ERR_LIMIT, ERR_NOMEM. */
-int links_send(struct node *node, struct link *link, const char *kind,
-               const struct chunks_message *body) MUST_USE;
+[[nodiscard]] int links_send(struct node *node, struct link *link,
+                             const char *kind,
+                             const struct chunks_message *body);
 
 /* As links_send(), for the term in a buffer, which may have an error. Returns
  * whether it is sent. `link` may be NULL. */
-bool links_send_term(struct node *node, struct link *link, const char *kind,
-                     const struct buf *term) MUST_USE;
+[[nodiscard]] bool links_send_term(struct node *node, struct link *link,
+                                   const char *kind, const struct buf *term);
 /* Send such a term to a link, or to all linked members. A failure counts as a
  * dropped message. */
 void links_tell(struct node *node, struct link *link, const char *kind,

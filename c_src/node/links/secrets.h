@@ -3,7 +3,6 @@
 #ifndef QUORATE_NODE_LINKS_SECRETS_H
 #define QUORATE_NODE_LINKS_SECRETS_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
 
@@ -11,7 +10,7 @@ struct cookies;
 struct node;
 
 /* Reads the cookies that the settings name. On error appends a sentence. */
-int secrets_open(struct node *node, struct buf *error) MUST_USE;
+[[nodiscard]] int secrets_open(struct node *node, struct buf *error);
 
 /* Reads them again. An error is logged, and changes nothing. */
 void secrets_reload(struct node *node);

@@ -30,7 +30,8 @@ struct trust_counts {
 void trust_read_file(struct node *node);
 
 /* Adds the revocations of the log, cuts their links, and writes the file. */
-int trust_add(struct node *node, const struct revocations *logged) MUST_USE;
+[[nodiscard]] int trust_add(struct node *node,
+                            const struct revocations *logged);
 
 const struct revocations *trust_revoked(const struct node *node);
 

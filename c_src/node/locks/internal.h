@@ -63,8 +63,9 @@ typedef void sealing_done_fn(struct node *node, uint64_t user,
                              const struct state_completion *done);
 /* The seal continues after its deadline while a large state keeps moving.
  * Errors as of states_start(); then `done` is not called. */
-int sealing_start(struct node *node, struct lock *lock, uint64_t deadline_ms,
-                  sealing_done_fn *done, uint64_t user) MUST_USE;
+[[nodiscard]] int sealing_start(struct node *node, struct lock *lock,
+                                uint64_t deadline_ms, sealing_done_fn *done,
+                                uint64_t user);
 /* Seals for a request, whose number is `user`. Answers it if that can't begin.
  */
 void sealing_start_for(struct node *node, struct request *request,

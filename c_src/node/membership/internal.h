@@ -160,10 +160,10 @@ extern const struct handler version_hold_handlers[];
 
 /* Reads the file `identity`, or creates an identity at the first start
  * (`is_descriptor_saved`). Fills the table of members. */
-int identity_open(struct node *node, struct buf *error) MUST_USE;
+[[nodiscard]] int identity_open(struct node *node, struct buf *error);
 
 /* Checks the settings against the data directory, after the log was opened. */
-int identity_check(const struct node *node, struct buf *error) MUST_USE;
+[[nodiscard]] int identity_check(const struct node *node, struct buf *error);
 
 /* Writes the file. After an error it is tried again. */
 void identity_save(struct node *node);
@@ -291,8 +291,8 @@ void newcomers_say(struct node *node, struct link *link);
 void newcomers_tick(struct node *node);
 
 /* Handles the message `join`. ERR_MALFORMED. */
-int newcomers_receive(struct node *node, struct link *link,
-                      struct bytes content) MUST_USE;
+[[nodiscard]] int newcomers_receive(struct node *node, struct link *link,
+                                    struct bytes content);
 
 /* Return a waiting member by position or by id, or NULL. */
 const struct newcomer *newcomers_at(const struct node *node, uint32_t position);
@@ -333,16 +333,17 @@ bool dropped_rejoin(struct node *node, const char *why);
 void dropped_tick(struct node *node);
 
 /* Handles the message `make_room`. */
-int dropped_receive_make_room(struct node *node, struct link *link,
-                              struct bytes content,
-                              struct blob *shared) MUST_USE;
+[[nodiscard]] int dropped_receive_make_room(struct node *node,
+                                            struct link *link,
+                                            struct bytes content,
+                                            struct blob *shared);
 
 /* --- locations.c ---------------------------------------------------------- */
 
 /* Sends this member's location, unless the peer has it or is too old. */
 void locations_tell(struct node *node, struct link *link);
-int locations_receive(struct node *node, struct link *link,
-                      struct bytes content, struct blob *shared) MUST_USE;
+[[nodiscard]] int locations_receive(struct node *node, struct link *link,
+                                    struct bytes content, struct blob *shared);
 
 /* Unknown without a link to the newcomer. */
 struct spread_domains locations_of_newcomer(const struct node *node,
@@ -377,10 +378,11 @@ void leaving_tick(struct node *node);
 bool leaving_may_shrink(const struct node *node);
 
 /* Handles the message `flags`. ERR_MALFORMED. */
-int leaving_receive(struct node *node, struct link *link,
-                    struct bytes content) MUST_USE;
-int leaving_receive_seen(struct node *node, struct link *link,
-                         struct bytes content, struct blob *shared) MUST_USE;
+[[nodiscard]] int leaving_receive(struct node *node, struct link *link,
+                                  struct bytes content);
+[[nodiscard]] int leaving_receive_seen(struct node *node, struct link *link,
+                                       struct bytes content,
+                                       struct blob *shared);
 
 /* --- sights.c ------------------------------------------------------------- */
 
@@ -416,8 +418,8 @@ void progress_open(struct node *node);
 void progress_close(struct node *node);
 void progress_tick(struct node *node);
 void progress_tell(struct node *node, struct link *link);
-int progress_receive(struct node *node, struct link *link, struct bytes content,
-                     struct blob *shared) MUST_USE;
+[[nodiscard]] int progress_receive(struct node *node, struct link *link,
+                                   struct bytes content, struct blob *shared);
 
 /* --- outdated.c ----------------------------------------------------------- */
 
@@ -426,12 +428,13 @@ void outdated_tick(struct node *node);
 /* Excludes another member permanently. */
 void outdated_shut_out(struct node *node, struct member *member);
 /* Takes the leader's invitation to join as a new member. */
-int outdated_receive_rejoin(struct node *node, struct link *link,
-                            struct bytes content, struct blob *shared) MUST_USE;
+[[nodiscard]] int outdated_receive_rejoin(struct node *node, struct link *link,
+                                          struct bytes content,
+                                          struct blob *shared);
 /* Tells a peer that this member is outdated, and takes that message. */
 void outdated_tell(struct node *node, struct link *link);
-int outdated_receive(struct node *node, struct link *link, struct bytes content,
-                     struct blob *shared) MUST_USE;
+[[nodiscard]] int outdated_receive(struct node *node, struct link *link,
+                                   struct bytes content, struct blob *shared);
 /* Learns from another member or the log which data directories are invalid. */
 void outdated_learn(struct node *node, const struct directory *directory);
 

@@ -26,7 +26,6 @@
 #ifndef QUORATE_NODE_MEMBERSHIP_MEMBERSHIP_H
 #define QUORATE_NODE_MEMBERSHIP_MEMBERSHIP_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "cluster/members.h"
 
@@ -42,16 +41,17 @@ extern const struct part membership_part;
 /* Reads or creates the identity of this member, fills the table of members, and
  * returns the configuration of the log. On error appends a sentence, as the
  * next two do. */
-int membership_open(struct node *node, struct consensus_config *ret_config,
-                    struct buf *error) MUST_USE;
+[[nodiscard]] int membership_open(struct node *node,
+                                  struct consensus_config *ret_config,
+                                  struct buf *error);
 
 /* Checks the settings against the data directory, after the log was opened. */
-int membership_verify(struct node *node, struct buf *error) MUST_USE;
+[[nodiscard]] int membership_verify(struct node *node, struct buf *error);
 
 /* Writes the identity at the first start, after the files of log and states
  * were created. So a directory with an identity but without these files is
  * incomplete. */
-int membership_begin(struct node *node, struct buf *error) MUST_USE;
+[[nodiscard]] int membership_begin(struct node *node, struct buf *error);
 
 /* Stores the address for other members, once the port is known. */
 void membership_listening(struct node *node);

@@ -11,7 +11,6 @@
 #ifndef QUORATE_NODE_MEMBERSHIP_REJOIN_H
 #define QUORATE_NODE_MEMBERSHIP_REJOIN_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "cluster/descriptor.h"
 
@@ -19,19 +18,19 @@ struct node;
 
 /* Returns whether this member has to wait before it leaves a merged cluster:
  * the leader leaves first, and transfers what is left. */
-bool rejoin_is_early(const struct node *node) MUST_USE;
+[[nodiscard]] bool rejoin_is_early(const struct node *node);
 
 /* Begins to rejoin the cluster of the member with this descriptor. The caller
  * then stops the member. Returns ERR_BADARG if the descriptor has no cluster,
  * or an I/O error. */
-int rejoin_begin(struct node *node, const struct descriptor *of) MUST_USE;
+[[nodiscard]] int rejoin_begin(struct node *node, const struct descriptor *of);
 
 /* The same for a new cluster of this member alone, as on an empty disk. */
-int rejoin_begin_alone(struct node *node) MUST_USE;
+[[nodiscard]] int rejoin_begin_alone(struct node *node);
 
 /* The same for the successor of a takeover, whatever `found` says: as the only
  * member of this new cluster, or with 0 as a member that waits to join. */
-int rejoin_begin_successor(struct node *node, uint64_t cluster) MUST_USE;
+[[nodiscard]] int rejoin_begin_successor(struct node *node, uint64_t cluster);
 
 /* Marks files without any state, whose cluster has a successor. */
 void rejoin_mark_succeeded(const char *dir);
@@ -40,8 +39,9 @@ void rejoin_mark_succeeded(const char *dir);
  * rejoin has begun. Returns whether there is a new identity, in
  * `ret_descriptor`, or an error with a sentence. ERR_NOT_FOUND: there is
  * none. */
-int rejoin_continue(const char *dir, struct descriptor *ret_descriptor,
-                    struct buf *error) MUST_USE;
+[[nodiscard]] int rejoin_continue(const char *dir,
+                                  struct descriptor *ret_descriptor,
+                                  struct buf *error);
 
 /* Returns whether the directory has files that were moved aside. */
 bool rejoin_has_happened(const char *dir);
@@ -54,12 +54,12 @@ void rejoin_mark_dropped(const char *dir);
 
 /* Write, read and delete the file `predecessor`: the id of the outdated member
  * whose place this member takes. 0: none. */
-int rejoin_keep_predecessor(const struct node *node) MUST_USE;
+[[nodiscard]] int rejoin_keep_predecessor(const struct node *node);
 uint64_t rejoin_predecessor(const char *dir);
 void rejoin_forget_predecessor(const char *dir);
 
 /* Reads a file in the format of `identity`. */
-int rejoin_read_descriptor(const char *dir, const char *name,
-                           struct descriptor *ret_descriptor) MUST_USE;
+[[nodiscard]] int rejoin_read_descriptor(const char *dir, const char *name,
+                                         struct descriptor *ret_descriptor);
 
 #endif

@@ -14,7 +14,6 @@
 #ifndef QUORATE_NODE_MEMBERSHIP_VERSIONS_H
 #define QUORATE_NODE_MEMBERSHIP_VERSIONS_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "base/list.h"
@@ -63,8 +62,8 @@ bool versions_may_join(struct node *node, struct link *link);
 void versions_greeted(struct node *node, struct link *link, uint64_t cluster);
 
 /* Handles the message `version`. ERR_MALFORMED. */
-int versions_receive(struct node *node, struct link *link,
-                     struct bytes content) MUST_USE;
+[[nodiscard]] int versions_receive(struct node *node, struct link *link,
+                                   struct bytes content);
 
 /* Follows a new version in the state, which came by the log or a snapshot. */
 void versions_follow(struct node *node);

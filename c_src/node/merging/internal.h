@@ -53,7 +53,8 @@ bool merging_is_unjoined(const struct node *node);
 
 /* target_file.c: stores the identity of a member of the target. ERR_MALFORMED;
  * errors of the disk. */
-int target_file_save(const struct node *node, struct bytes identity) MUST_USE;
+[[nodiscard]] int target_file_save(const struct node *node,
+                                   struct bytes identity);
 
 /* Appends [{Member, Address}], its members; [] unless this cluster waits. */
 void target_file_put(const struct node *node, struct buf *result);

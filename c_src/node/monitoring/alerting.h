@@ -57,8 +57,9 @@ struct alerting {
 /* --- alerting.c ----------------------------------------------------------- */
 
 /* Check or apply the settings. ERR_BADARG with a sentence; ERR_NOMEM. */
-int alerting_check(const struct settings *settings, struct buf *error) MUST_USE;
-int alerting_start(struct node *node, struct buf *error) MUST_USE;
+[[nodiscard]] int alerting_check(const struct settings *settings,
+                                 struct buf *error);
+[[nodiscard]] int alerting_start(struct node *node, struct buf *error);
 void alerting_close(struct node *node);
 
 /* Takes the findings of a periodic run of the checks. */
@@ -80,10 +81,11 @@ bool alerting_is_sender(const struct alerting *alerting,
 void alert_delivery_tick(struct node *node);
 
 /* Queues a request with these alerts. Errors are those of sender_send(). */
-int alert_delivery_send(const struct node *node, struct sender *sender,
-                        enum receiver_kind kind,
-                        const struct alert *const *alerts,
-                        size_t count) MUST_USE;
+[[nodiscard]] int alert_delivery_send(const struct node *node,
+                                      struct sender *sender,
+                                      enum receiver_kind kind,
+                                      const struct alert *const *alerts,
+                                      size_t count);
 
 /* Returns whether the last request has failed, and that is not long ago. */
 bool receiver_is_failing(const struct node *node,

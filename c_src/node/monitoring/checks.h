@@ -70,8 +70,8 @@ void neighbours_tell(struct node *node, const struct findings *findings);
 void neighbours_dial_failed(struct node *node, struct bytes name,
                             const char *reason);
 void neighbours_member_up(struct node *node, struct member *member);
-int neighbours_receive(struct node *node, struct link *link,
-                       struct bytes content, struct blob *shared) MUST_USE;
+[[nodiscard]] int neighbours_receive(struct node *node, struct link *link,
+                                     struct bytes content, struct blob *shared);
 
 /* --- replicas.c ----------------------------------------------------------- */
 

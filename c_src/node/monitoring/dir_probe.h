@@ -5,8 +5,6 @@
 #ifndef QUORATE_NODE_MONITORING_DIR_PROBE_H
 #define QUORATE_NODE_MONITORING_DIR_PROBE_H
 
-#include "base/attr.h"
-
 #include <stdint.h>
 
 enum { DIR_PROBE_NAME_SIZE = 32 };
@@ -31,7 +29,7 @@ struct dir_probe_result {
 struct dir_probe;
 
 /* Resolves `dir`, whose stores must be open. ERR_IO, ERR_NOMEM. */
-int dir_probe_open(const char *dir, struct dir_probe **ret_probe) MUST_USE;
+[[nodiscard]] int dir_probe_open(const char *dir, struct dir_probe **ret_probe);
 
 /* Doesn't wait for a round that is under way. NULL is allowed. */
 void dir_probe_close(struct dir_probe *probe);

@@ -91,7 +91,7 @@ const struct sandbox *checks_find_unplaced(const struct registry *registry,
 uint32_t checks_count_revocations(const struct node *node);
 
 /* disk_watch.c: sets and clears `is_dir_missing`. */
-int disk_watch_start(struct node *node, struct buf *error) MUST_USE;
+[[nodiscard]] int disk_watch_start(struct node *node, struct buf *error);
 void disk_watch_tick(struct node *node);
 void disk_watch_close(struct node *node);
 bool disk_watch_is_hung(const struct node *node);
@@ -107,8 +107,8 @@ extern const struct handler log_level_handlers[];
 
 /* Periodically sends the heaviest sandboxes of this member to the others. */
 void heaviest_tick(struct node *node);
-int heaviest_receive(struct node *node, struct link *link, struct bytes term,
-                     struct blob *shared) MUST_USE;
+[[nodiscard]] int heaviest_receive(struct node *node, struct link *link,
+                                   struct bytes term, struct blob *shared);
 void heaviest_close(struct node *node);
 
 #endif

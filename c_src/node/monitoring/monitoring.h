@@ -16,7 +16,6 @@
 #ifndef QUORATE_NODE_MONITORING_MONITORING_H
 #define QUORATE_NODE_MONITORING_MONITORING_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "metrics/metrics.h"
 
@@ -26,7 +25,7 @@ extern const struct part monitoring_part;
 
 /* Listens for HTTP and prepares alerts, if enabled. On error appends a
  * sentence. */
-int monitoring_listen(struct node *node, struct buf *error) MUST_USE;
+[[nodiscard]] int monitoring_listen(struct node *node, struct buf *error);
 
 /* Reads the file of the HTTP token again. After an error the old one stays. */
 void monitoring_reload_token(struct node *node);
@@ -45,7 +44,7 @@ struct settings;
 struct tls;
 
 /* Checks the settings as monitoring_listen() does, without listening. */
-int monitoring_check(const struct settings *settings, struct tls *tls,
-                     struct buf *error) MUST_USE;
+[[nodiscard]] int monitoring_check(const struct settings *settings,
+                                   struct tls *tls, struct buf *error);
 
 #endif

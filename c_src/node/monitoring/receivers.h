@@ -5,7 +5,6 @@
 #ifndef QUORATE_NODE_MONITORING_RECEIVERS_H
 #define QUORATE_NODE_MONITORING_RECEIVERS_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "outbound/sender.h"
 #include "settings/settings.h"
@@ -49,15 +48,15 @@ struct receiver_addresses {
 
 /* Reads and checks all addresses. ERR_BADARG, with a sentence in `error`. The
  * result must be closed in either case. */
-int receivers_read(const struct settings *settings,
-                   struct receiver_addresses *ret_addresses,
-                   struct buf *error) MUST_USE;
+[[nodiscard]] int receivers_read(const struct settings *settings,
+                                 struct receiver_addresses *ret_addresses,
+                                 struct buf *error);
 void receivers_close(struct receiver_addresses *addresses);
 
 /* Creates a sender for an address that was read. ERR_NOMEM. */
-int receivers_connect(const struct settings *settings,
-                      const struct receiver_addresses *addresses,
-                      uint32_t index, uint32_t timeout_ms,
-                      struct sender **ret_sender) MUST_USE;
+[[nodiscard]] int receivers_connect(const struct settings *settings,
+                                    const struct receiver_addresses *addresses,
+                                    uint32_t index, uint32_t timeout_ms,
+                                    struct sender **ret_sender);
 
 #endif

@@ -49,7 +49,7 @@ void report_picture(struct node *node, struct partitions_picture *ret_picture);
 void report_put(struct node *node, struct buf *result);
 void report_put_expected(struct node *node, struct buf *result);
 /* Copies `nodes`, a raw list that api_decode() has accepted. ERR_NOMEM. */
-int report_expect(struct node *node, struct bytes nodes) MUST_USE;
+[[nodiscard]] int report_expect(struct node *node, struct bytes nodes);
 
 /* --- subscribers.c -------------------------------------------------------- */
 

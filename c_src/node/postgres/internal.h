@@ -452,18 +452,20 @@ bool adopt_read_row(struct node *node, const struct pg_listed *listed,
 bool adopt_is_due(const struct node *node, const struct pg_listed *listed);
 /* Submits the ADOPT of such a row, which was read after the epoch `checked`.
  * ERR_STATE_LOST: it is damaged. ERR_LIMIT: the registry is full. */
-int adopt_called(struct node *node, const struct pg_listed *listed,
-                 uint64_t checked) MUST_USE;
+[[nodiscard]] int adopt_called(struct node *node,
+                               const struct pg_listed *listed,
+                               uint64_t checked);
 void adopt_continue(struct node *node);
 void adopt_done(struct node *node, struct pg_job *job); /* takes the job */
 
 /* others.c */
-int others_receive(struct node *node, struct link *link, struct bytes message,
-                   struct blob *shared) MUST_USE;
+[[nodiscard]] int others_receive(struct node *node, struct link *link,
+                                 struct bytes message, struct blob *shared);
 /* Returns a running member that doesn't reach the database, or NULL. */
 const struct member *others_find_unconnected(const struct node *node);
-int others_receive_fenced(struct node *node, struct link *link,
-                          struct bytes message, struct blob *shared) MUST_USE;
+[[nodiscard]] int others_receive_fenced(struct node *node, struct link *link,
+                                        struct bytes message,
+                                        struct blob *shared);
 void others_tell(struct node *node); /* the result of a probe */
 void others_tick(struct node *node);
 
@@ -473,8 +475,8 @@ void connecting_tick(struct node *node, bool is_spare);
 void connecting_done(struct node *node, const struct pg_job *job);
 
 void trouble_tick(struct node *node);
-int trouble_receive(struct node *node, struct link *link, struct bytes message,
-                    struct blob *shared) MUST_USE;
+[[nodiscard]] int trouble_receive(struct node *node, struct link *link,
+                                  struct bytes message, struct blob *shared);
 
 /* calls.c */
 extern const struct handler store_handlers[];

@@ -50,8 +50,9 @@ extern const struct part postgres_part;
 
 /* Checks the URL and the settings, without connecting. On error both append a
  * sentence. */
-int postgres_check(const struct settings *settings, struct buf *error) MUST_USE;
-int postgres_open(struct node *node, struct buf *error) MUST_USE;
+[[nodiscard]] int postgres_check(const struct settings *settings,
+                                 struct buf *error);
+[[nodiscard]] int postgres_open(struct node *node, struct buf *error);
 
 /* In each turn: postgres_drain() handles the jobs that are done, and
  * postgres_release() gives the database its work. */
@@ -117,8 +118,9 @@ bool postgres_may_know_more(const struct node *node);
 
 /* Gives the options with which a worker has to read the sandbox's state; valid
  * until the next call. ERR_STORE: they aren't known yet. */
-int postgres_options(struct node *node, const struct sandbox *sandbox,
-                     struct bytes *ret_options) MUST_USE;
+[[nodiscard]] int postgres_options(struct node *node,
+                                   const struct sandbox *sandbox,
+                                   struct bytes *ret_options);
 
 /* Returns the options of a pending hold that a sandbox lacks. */
 struct outbox_hold postgres_missing_mark(const struct node *node,

@@ -28,7 +28,7 @@ void switchover_see_loss(struct node *node);
 /* Takes the next step after a probe of a suspect server, and sets `why`. */
 enum witness_step switchover_continue(struct node *node);
 
-int switchover_receive(struct node *node, struct link *link,
-                       struct bytes message, struct blob *shared) MUST_USE;
+[[nodiscard]] int switchover_receive(struct node *node, struct link *link,
+                                     struct bytes message, struct blob *shared);
 
 #endif

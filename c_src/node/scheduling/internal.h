@@ -179,28 +179,33 @@ struct selector_choice {
 
 /* Chooses a worker. ERR_NO_CAPACITY: there is none. The view is valid until the
  * next call. */
-int selector_choose(struct node *node, const struct placement_request *request,
-                    const struct selector_choice *choice,
-                    struct placement_view *ret_view) MUST_USE;
+[[nodiscard]] int selector_choose(struct node *node,
+                                  const struct placement_request *request,
+                                  const struct selector_choice *choice,
+                                  struct placement_view *ret_view);
 
 /* Chooses the next worker of a sandbox that moves. `excluded_lease`: the worker
  * that it leaves; 0: none. */
-int selector_choose_move(struct node *node, const struct sandbox *sandbox,
-                         uint64_t excluded_lease,
-                         struct placement_view *ret_view) MUST_USE;
+[[nodiscard]] int selector_choose_move(struct node *node,
+                                       const struct sandbox *sandbox,
+                                       uint64_t excluded_lease,
+                                       struct placement_view *ret_view);
 
 /* Overrides the last selection with this worker. Returns false, and changes
  * nothing, if the worker is not eligible. */
-bool selector_prefer(struct node *node, const struct worker *worker) MUST_USE;
+[[nodiscard]] bool selector_prefer(struct node *node,
+                                   const struct worker *worker);
 
 /* Returns whether a worker may get a sandbox that moves, and makes it the
  * choice of the last selection. */
-bool selector_takes_move(struct node *node, const struct sandbox *sandbox,
-                         const struct worker *worker) MUST_USE;
+[[nodiscard]] bool selector_takes_move(struct node *node,
+                                       const struct sandbox *sandbox,
+                                       const struct worker *worker);
 
 /* As above, but a sandbox without constraints may use any worker. */
-bool selector_allows_move(struct node *node, const struct sandbox *sandbox,
-                          const struct worker *worker) MUST_USE;
+[[nodiscard]] bool selector_allows_move(struct node *node,
+                                        const struct sandbox *sandbox,
+                                        const struct worker *worker);
 
 /* Copies the metrics of a worker, for a sandbox that any worker may run. */
 void selector_describe(struct node *node, struct worker *worker,
@@ -239,11 +244,13 @@ uint32_t trials_risk_of(const struct node *node, const struct worker *worker);
 
 void scheduler_tick(struct node *node);
 /* Proposes a worker for a sandbox. ERR_NO_CAPACITY, ERR_NOT_LEADER. */
-int scheduler_place(struct node *node, struct sandbox_local *local) MUST_USE;
+[[nodiscard]] int scheduler_place(struct node *node,
+                                  struct sandbox_local *local);
 /* Proposes to PLACE or RELOCATE a sandbox, and reserves room until that is
  * applied. */
-int scheduler_propose(struct node *node, struct sandbox *sandbox,
-                      struct worker *worker, enum command_type type) MUST_USE;
+[[nodiscard]] int scheduler_propose(struct node *node, struct sandbox *sandbox,
+                                    struct worker *worker,
+                                    enum command_type type);
 /* Returns whether such a proposal is pending. */
 bool scheduler_is_proposed(const struct node *node,
                            const struct sandbox_local *local);
@@ -251,9 +258,10 @@ bool scheduler_is_proposed(const struct node *node,
 uint32_t scheduler_leaving(const struct node *node,
                            const struct worker *worker);
 /* Chooses the next worker of a sandbox that has none. */
-int scheduler_choose(struct node *node, const struct sandbox *sandbox,
-                     const struct sandbox_local *local,
-                     struct placement_view *ret_view) MUST_USE;
+[[nodiscard]] int scheduler_choose(struct node *node,
+                                   const struct sandbox *sandbox,
+                                   const struct sandbox_local *local,
+                                   struct placement_view *ret_view);
 /* Called when a sandbox may have been placed or removed. */
 void scheduler_left(struct node *node, const struct sandbox *sandbox);
 void scheduler_start_failed(const struct node *node,
@@ -327,8 +335,9 @@ bool rebalancer_knows_tasks(struct node *node);
 
 /* As selector_allows_move(), but keeps a sandbox away from code under which the
  * states of its module fail. Workers report these together with their tasks. */
-bool rebalancer_allows_move(struct node *node, const struct sandbox *sandbox,
-                            const struct worker *to) MUST_USE;
+[[nodiscard]] bool rebalancer_allows_move(struct node *node,
+                                          const struct sandbox *sandbox,
+                                          const struct worker *to);
 
 /* The rows of a move are in the order of the registry's workers. */
 typedef void shedder_move_cb(struct node *node, const struct planner_move *move,
@@ -370,7 +379,7 @@ void restart_limit_init(struct node *node);
 void restart_limit_event(struct node *node, const struct command_event *event);
 void restart_limit_leave_all(struct node *node); /* frees no local record */
 /* Returns how many sandboxes that ran before may be placed now. */
-uint32_t restart_limit_budget(struct node *node) MUST_USE;
+[[nodiscard]] uint32_t restart_limit_budget(struct node *node);
 
 extern const struct metric scheduling_metrics[];
 

@@ -23,7 +23,6 @@
 #ifndef QUORATE_NODE_SCHEDULING_SCHEDULING_H
 #define QUORATE_NODE_SCHEDULING_SCHEDULING_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "node/shared/locals.h"
@@ -58,9 +57,10 @@ struct scheduler_sandbox {
 
 /* Chooses a worker for a request. ERR_NO_CAPACITY: there is none. The view is
  * valid until the next call. */
-int scheduler_select(struct node *node, const struct placement_request *request,
-                     const struct scheduler_sandbox *sandbox,
-                     struct placement_view *ret_view) MUST_USE;
+[[nodiscard]] int scheduler_select(struct node *node,
+                                   const struct placement_request *request,
+                                   const struct scheduler_sandbox *sandbox,
+                                   struct placement_view *ret_view);
 
 /* Changes the last choice for a server to the node of its caller, `origin`, if
  * that keeps the balance. That node's calls then need no network. */
@@ -89,7 +89,7 @@ void scheduler_unreserve(struct node *node, struct bytes name,
 
 /* Proposes to move a sandbox to the best other worker. ERR_NO_CAPACITY,
  * ERR_NOT_LEADER, ERR_NOMEM. */
-int scheduler_move(struct node *node, struct sandbox *sandbox) MUST_USE;
+[[nodiscard]] int scheduler_move(struct node *node, struct sandbox *sandbox);
 
 /* Returns whether a sandbox moves, or is proposed to. */
 bool scheduler_is_moving(const struct node *node,

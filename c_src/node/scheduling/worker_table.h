@@ -12,7 +12,6 @@
 #ifndef QUORATE_NODE_SCHEDULING_WORKER_TABLE_H
 #define QUORATE_NODE_SCHEDULING_WORKER_TABLE_H
 
-#include "base/attr.h"
 #include "placement/closeness.h"
 #include "placement/cpu_history.h"
 #include "placement/demands.h"
@@ -93,7 +92,7 @@ void worker_table_close(struct node *node);
 
 /* Writes the rows of all workers that have changed. On ERR_NOMEM some rows are
  * stale, and the next call continues. */
-int worker_table_refresh(struct node *node) MUST_USE;
+[[nodiscard]] int worker_table_refresh(struct node *node);
 
 /* Records the CPU readings. Every member does, so that a new leader knows which
  * loads have lasted. */
@@ -118,8 +117,8 @@ void labels_close(struct label_index *index);
 
 /* Builds the sets of all labels in the constraints. They are valid until labels
  * change, or the next call. ERR_NOMEM. */
-int labels_prepare(struct worker_table *table,
-                   const struct demands *demands) MUST_USE;
+[[nodiscard]] int labels_prepare(struct worker_table *table,
+                                 const struct demands *demands);
 
 /* Returns the set of workers with a label; NULL: none has it. */
 const uint64_t *labels_find(const struct worker_table *table,
@@ -132,8 +131,9 @@ void resources_close(struct resource_index *index);
 
 /* Gives each of these resources a column of the refreshed table, and sets the
  * amounts of a request for them. ERR_NOMEM. */
-int resources_prepare(struct node *node, const struct custom_needs *needs,
-                      uint32_t ret_amounts[PLACEMENT_CUSTOM_MAX]) MUST_USE;
+[[nodiscard]] int resources_prepare(struct node *node,
+                                    const struct custom_needs *needs,
+                                    uint32_t ret_amounts[PLACEMENT_CUSTOM_MAX]);
 
 /* Counts a claim that was added to the table, or removed from it. */
 void resources_count_claim(struct worker_table *table,
@@ -168,8 +168,9 @@ struct selection {
 };
 
 /* Sets the rules of a request, whose other fields are copied. ERR_NOMEM. */
-int selection_begin(struct node *node, const struct placement_request *request,
-                    const struct selector_choice *choice) MUST_USE;
+[[nodiscard]] int selection_begin(struct node *node,
+                                  const struct placement_request *request,
+                                  const struct selector_choice *choice);
 void selection_close(struct selection *selection);
 
 /* Returns a worker's round trip to the node of `close_to`, in microseconds. */

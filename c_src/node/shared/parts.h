@@ -9,7 +9,6 @@
 #ifndef QUORATE_NODE_SHARED_PARTS_H
 #define QUORATE_NODE_SHARED_PARTS_H
 
-#include "base/attr.h"
 #include "base/blob.h"
 #include "base/bytes.h"
 #include "command/command.h"
@@ -146,7 +145,8 @@ struct part {
 
 /* Allocates the private states, filled with zeros, and opens the parts.
  * ERR_NOMEM. */
-int parts_open(struct node *node, const struct part *const *parts) MUST_USE;
+[[nodiscard]] int parts_open(struct node *node,
+                             const struct part *const *parts);
 /* Closes the parts. parts_free() frees their states later, since a part that
  * closes may still ask another one. */
 void parts_close(struct node *node);
@@ -169,8 +169,8 @@ void parts_role_changed(struct node *node);
 void parts_leader_known(struct node *node);
 void parts_state_leaves(struct node *node);
 void parts_state_restored(struct node *node);
-int parts_sandbox_replaced(struct node *node,
-                           const struct sandbox *was) MUST_USE;
+[[nodiscard]] int parts_sandbox_replaced(struct node *node,
+                                         const struct sandbox *was);
 void parts_members_changed(struct node *node);
 void parts_expelled(struct node *node);
 bool parts_may_be_member(const struct node *node, const struct link *link);

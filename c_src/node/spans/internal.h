@@ -44,8 +44,9 @@ struct spans {
     struct replica_watch watches[WATCHES_MAX];
 };
 
-bool spans_budget_take(const struct node *node, struct spans_budget *budget,
-                       uint32_t count, uint32_t count_max) MUST_USE;
+[[nodiscard]] bool spans_budget_take(const struct node *node,
+                                     struct spans_budget *budget,
+                                     uint32_t count, uint32_t count_max);
 uint64_t spans_key(const struct node *node, struct bytes id);
 
 void ownerships_open(struct node *node);
@@ -55,7 +56,7 @@ void ownerships_event(struct node *node, const struct command_event *event);
 bool ownerships_is_of_failover(const struct span *span);
 
 /* Returns the time since replicas_watch(); false: it isn't watched. */
-bool replicas_elapsed(struct node *node, uint64_t user,
-                      uint64_t *ret_us) MUST_USE;
+[[nodiscard]] bool replicas_elapsed(struct node *node, uint64_t user,
+                                    uint64_t *ret_us);
 
 #endif

@@ -12,7 +12,6 @@
 #ifndef QUORATE_NODE_SPANS_SPANS_H
 #define QUORATE_NODE_SPANS_SPANS_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "node/shared/node.h"
@@ -53,8 +52,8 @@ uint64_t spans_new_id(struct node *node);
 
 /* Returns whether the rate limit allows `count` more spans. Otherwise they
  * count as dropped. */
-bool spans_admit(struct node *node, enum spans_ring ring,
-                 uint32_t count) MUST_USE;
+[[nodiscard]] bool spans_admit(struct node *node, enum spans_ring ring,
+                               uint32_t count);
 void spans_add(struct node *node, enum spans_ring ring,
                const struct span *span);
 
@@ -100,9 +99,9 @@ struct trace_id ownership_trace(const struct node *node, struct bytes id,
 uint64_t ownership_root_span(struct trace_id trace);
 
 /* Returns whether the start of a sandbox is traced, and its span `start`. */
-bool ownership_start_context(const struct node *node,
-                             const struct sandbox *sandbox,
-                             struct trace_context *ret_context) MUST_USE;
+[[nodiscard]] bool ownership_start_context(const struct node *node,
+                                           const struct sandbox *sandbox,
+                                           struct trace_context *ret_context);
 
 /* Links the ownership that is about to begin to a request that waits for it.
  * False: it isn't traced. */

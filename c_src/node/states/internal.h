@@ -12,22 +12,22 @@ void states_close(struct node *node);
 
 /* --- messages.c ----------------------------------------------------------- */
 
-int states_receive(struct node *node, struct link *link, struct bytes message,
-                   struct blob *shared) MUST_USE;
-int states_receive_batch(struct node *node, struct link *link,
-                         struct bytes list, struct blob *shared) MUST_USE;
+[[nodiscard]] int states_receive(struct node *node, struct link *link,
+                                 struct bytes message, struct blob *shared);
+[[nodiscard]] int states_receive_batch(struct node *node, struct link *link,
+                                       struct bytes list, struct blob *shared);
 
 /* --- holder.c ------------------------------------------------------------- */
 
-int holder_open(struct node *node, struct buf *error) MUST_USE;
+[[nodiscard]] int holder_open(struct node *node, struct buf *error);
 void holder_init(struct node *node);
 void holder_close(struct node *node);
 void holder_tick(struct node *node);
 
 /* --- readiness.c ---------------------------------------------------------- */
 
-int readiness_open(struct node *node, bool is_begun,
-                   struct buf *error) MUST_USE;
+[[nodiscard]] int readiness_open(struct node *node, bool is_begun,
+                                 struct buf *error);
 void readiness_tick(struct node *node);
 /* Returns whether this is a spare, and the members say that any one voter could
  * leave. */
@@ -43,8 +43,8 @@ void set_aside_tick(struct node *node);
 void set_aside_follow(struct node *node);
 /* Send and handle the message `set_aside`. `link` may be NULL for sending. */
 void set_aside_tell(struct node *node, struct link *link);
-int set_aside_receive(struct node *node, struct link *link,
-                      struct bytes content, struct blob *shared) MUST_USE;
+[[nodiscard]] int set_aside_receive(struct node *node, struct link *link,
+                                    struct bytes content, struct blob *shared);
 
 /* --- metrics.c ------------------------------------------------------------ */
 

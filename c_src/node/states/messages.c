@@ -91,7 +91,7 @@ static void take_answer(struct node *node, uint64_t to, struct buf *message)
     if (to == TRANSFER_SENDER) {
         transfer_stored(node, send.message);
     } else if (to == node->self->id && entry_message_is(send.message)) {
-        (void)!holder_receive(node, to, send.message, send.blob);
+        (void)holder_receive(node, to, send.message, send.blob);
     } else if (to == node->self->id || to == DATABASE_REPLICA) {
         int rv = coordinator_receive(node, to, send.message, send.blob);
 

@@ -27,7 +27,8 @@ extern const struct part states_part;
 /* --- open.c --------------------------------------------------------------- */
 
 /* Opens the store of this member's replicas. On error appends a sentence. */
-int states_open(struct node *node, bool is_begun, struct buf *error) MUST_USE;
+[[nodiscard]] int states_open(struct node *node, bool is_begun,
+                              struct buf *error);
 /* At the end of a turn: gives the disk its work, once the other replicas have
  * got theirs. */
 void states_release(struct node *node);

@@ -5,7 +5,6 @@
 #ifndef QUORATE_NODE_TRACING_COLLECTOR_H
 #define QUORATE_NODE_TRACING_COLLECTOR_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "outbound/sender.h"
 #include "settings/settings.h"
@@ -25,8 +24,9 @@ struct collector {
 
 /* Reads and checks the address. An error has a sentence in `error`. The result
  * must be closed in either case. */
-int collector_read(const struct settings *settings,
-                   struct collector *ret_collector, struct buf *error) MUST_USE;
+[[nodiscard]] int collector_read(const struct settings *settings,
+                                 struct collector *ret_collector,
+                                 struct buf *error);
 void collector_close(struct collector *collector);
 
 /* Appends the attributes of OTEL_SERVICE_NAME and OTEL_RESOURCE_ATTRIBUTES, as

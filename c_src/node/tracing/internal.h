@@ -57,10 +57,12 @@ struct link *tracing_link(const struct node *node, const struct member *member);
 
 /* correlate.c */
 void correlate_start(struct node *node, struct request *request);
-int correlate_receive_find(struct node *node, struct link *link,
-                           struct bytes body, struct blob *shared) MUST_USE;
-int correlate_receive_found(struct node *node, struct link *link,
-                            struct bytes body, struct blob *shared) MUST_USE;
+[[nodiscard]] int correlate_receive_find(struct node *node, struct link *link,
+                                         struct bytes body,
+                                         struct blob *shared);
+[[nodiscard]] int correlate_receive_found(struct node *node, struct link *link,
+                                          struct bytes body,
+                                          struct blob *shared);
 
 /* export.c */
 extern const struct metric export_metrics[];
@@ -69,9 +71,9 @@ void export_close(struct node *node);
 
 /* live.c */
 void live_tick(struct node *node);
-int live_receive_follow(struct node *node, struct link *link, struct bytes body,
-                        struct blob *shared) MUST_USE;
-int live_receive_spans(struct node *node, struct link *link, struct bytes body,
-                       struct blob *shared) MUST_USE;
+[[nodiscard]] int live_receive_follow(struct node *node, struct link *link,
+                                      struct bytes body, struct blob *shared);
+[[nodiscard]] int live_receive_spans(struct node *node, struct link *link,
+                                     struct bytes body, struct blob *shared);
 
 #endif

@@ -4,7 +4,6 @@
 #ifndef QUORATE_NODE_TRACING_OTLP_H
 #define QUORATE_NODE_TRACING_OTLP_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "trace/span.h"
 
@@ -29,7 +28,7 @@ void otlp_init(struct otlp_batch *batch, struct bytes resource,
 void otlp_close(struct otlp_batch *batch);
 
 /* Adds a span from span_read_term(). After an error the batch is unchanged. */
-int otlp_add(struct otlp_batch *batch, const struct span *span) MUST_USE;
+[[nodiscard]] int otlp_add(struct otlp_batch *batch, const struct span *span);
 
 /* Exchanges the request of a batch, which isn't empty, for the memory of
  * `request`. The batch is empty afterwards. */

@@ -15,7 +15,8 @@ struct settings;
 extern const struct part tracing_part;
 
 /* Check or apply the settings of the export. ERR_BADARG with a sentence. */
-int tracing_check(const struct settings *settings, struct buf *error) MUST_USE;
-int tracing_start(struct node *node, struct buf *error) MUST_USE;
+[[nodiscard]] int tracing_check(const struct settings *settings,
+                                struct buf *error);
+[[nodiscard]] int tracing_start(struct node *node, struct buf *error);
 
 #endif

@@ -55,13 +55,13 @@ void violation_table_close(struct violation_table *table);
 
 /* Adds a worker's report to the count of its row. The sizes must be within the
  * limits. ERR_NOMEM. */
-int violation_table_add(struct violation_table *table,
-                        const struct violation *report) MUST_USE;
+[[nodiscard]] int violation_table_add(struct violation_table *table,
+                                      const struct violation *report);
 
 /* Takes the row of another member. The greater count wins, so a row may arrive
  * any number of times. ERR_NOMEM. */
-int violation_table_merge(struct violation_table *table,
-                          const struct violation *row) MUST_USE;
+[[nodiscard]] int violation_table_merge(struct violation_table *table,
+                                        const struct violation *row);
 
 /* Returns the next changed row, which is then no news any more; or NULL. */
 const struct violation *

@@ -3,7 +3,6 @@
 #ifndef QUORATE_NODE_WORKERS_ATTACH_MESSAGE_H
 #define QUORATE_NODE_WORKERS_ATTACH_MESSAGE_H
 
-#include "base/attr.h"
 #include "base/bytes.h"
 #include "cluster/worker_process.h"
 #include "registry/registry.h"
@@ -39,8 +38,8 @@ struct attach_message {
 
 /* Decodes the message. Returns an error if it is malformed or incomplete.
  * Unknown keys are skipped. */
-int attach_message_read(struct bytes body,
-                        struct attach_message *ret_message) MUST_USE;
+[[nodiscard]] int attach_message_read(struct bytes body,
+                                      struct attach_message *ret_message);
 
 /* Returns whether sandboxes of the earlier run are still running. */
 bool attach_message_has_outlived(const struct attach_message *message);

@@ -96,8 +96,8 @@ void config_updates_read(struct node *node, struct agent *agent,
 /* --- worker_exits.c ------------------------------------------------------- */
 
 void worker_exits_tell(struct node *node, const struct agent *agent);
-int worker_exits_receive(struct node *node, struct link *link,
-                         struct bytes body, struct blob *shared) MUST_USE;
+[[nodiscard]] int worker_exits_receive(struct node *node, struct link *link,
+                                       struct bytes body, struct blob *shared);
 
 /* --- agents.c ------------------------------------------------------------- */
 
@@ -166,8 +166,8 @@ void agents_restored(struct node *node);
 /* Reads the load in a keep-alive. Wrong metrics are no error: the lease must
  * not depend on them. */
 void loads_read(struct node *node, struct agent *agent, struct bytes raw);
-int loads_receive(struct node *node, struct link *link, struct bytes body,
-                  struct blob *shared) MUST_USE;
+[[nodiscard]] int loads_receive(struct node *node, struct link *link,
+                                struct bytes body, struct blob *shared);
 void loads_tick(struct node *node);
 void loads_member_up(struct node *node, struct member *member);
 void loads_event(struct node *node, const struct command_event *event);
@@ -184,15 +184,16 @@ struct peer_report {
 struct worker_local *peer_reports_worker(struct node *node, struct bytes name);
 void peer_reports_pass(struct node *node, const struct peer_report *report,
                        struct bytes worker, struct bytes raw);
-int peer_reports_receive(struct node *node, const struct peer_report *report,
-                         struct bytes body) MUST_USE;
+[[nodiscard]] int peer_reports_receive(struct node *node,
+                                       const struct peer_report *report,
+                                       struct bytes body);
 
 /* round_trips.c */
 /* Takes the round trips in a keep-alive, if it has any, and passes them on. */
 void round_trips_report(struct node *node, const struct agent *agent,
                         struct bytes raw);
-int round_trips_receive(struct node *node, struct link *link, struct bytes body,
-                        struct blob *shared) MUST_USE;
+[[nodiscard]] int round_trips_receive(struct node *node, struct link *link,
+                                      struct bytes body, struct blob *shared);
 
 /* attach.c */
 void attach_receive(struct node *node, struct link *link, struct bytes body);
@@ -242,10 +243,11 @@ void renewals_look_ahead(struct node *node); /* once a turn, at its end */
 void surveys_event(struct node *node, const struct command_event *event);
 void surveys_tick(struct node *node);
 void surveys_close(struct node *node);
-int surveys_receive_ask(struct node *node, struct link *link, struct bytes body,
-                        struct blob *shared) MUST_USE;
-int surveys_receive_answer(struct node *node, struct link *link,
-                           struct bytes body, struct blob *shared) MUST_USE;
+[[nodiscard]] int surveys_receive_ask(struct node *node, struct link *link,
+                                      struct bytes body, struct blob *shared);
+[[nodiscard]] int surveys_receive_answer(struct node *node, struct link *link,
+                                         struct bytes body,
+                                         struct blob *shared);
 void surveys_agent_answer(struct node *node, struct link *link,
                           struct bytes body);
 
@@ -381,7 +383,8 @@ void provisional_refused(struct node *node, struct link *link,
 void provisional_attached(struct node *node, struct link *link);
 /* Asks an agent to start the sandbox of a create call that has no majority.
  * Returns whether it did; then the request is answered from here. */
-bool provisional_begin(struct node *node, struct request *request) MUST_USE;
+[[nodiscard]] bool provisional_begin(struct node *node,
+                                     struct request *request);
 /* Handle the agent's answer, and its offer of a sandbox that it runs. */
 void provisional_answer(struct node *node, struct link *link,
                         struct bytes body);

@@ -3,7 +3,6 @@
 #ifndef QUORATE_NODE_WORKERS_SURVEYS_H
 #define QUORATE_NODE_WORKERS_SURVEYS_H
 
-#include "base/attr.h"
 #include "etf/build.h"
 
 #include <stdint.h>
@@ -58,8 +57,8 @@ struct survey_config {
 };
 
 /* After an error no callback is called. */
-int surveys_start(struct node *node,
-                  const struct survey_config *config) MUST_USE;
+[[nodiscard]] int surveys_start(struct node *node,
+                                const struct survey_config *config);
 
 /* Starts a survey that keeps the answers as rows for a request. Fails the
  * request after an error. */

@@ -11,8 +11,8 @@
 /* Takes the list of a keep-alive, and passes it on. Empty: it has none. */
 void unreachable_report(struct node *node, const struct agent *agent,
                         struct bytes raw);
-int unreachable_receive(struct node *node, struct link *link, struct bytes body,
-                        struct blob *shared) MUST_USE;
+[[nodiscard]] int unreachable_receive(struct node *node, struct link *link,
+                                      struct bytes body, struct blob *shared);
 void unreachable_tick(struct node *node);
 
 #endif

@@ -11,7 +11,6 @@
 #ifndef QUORATE_STORE_JOURNAL_JOURNAL_H
 #define QUORATE_STORE_JOURNAL_JOURNAL_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "journal/record.h"
 
@@ -37,8 +36,8 @@ struct journal_config {
 
 /* Begins a new file. ERR_NOMEM, ERR_IO, ERR_NO_SPACE: there is no journal, and
  * `error` has a line for people. */
-int journal_open(const struct journal_config *config, struct buf *error,
-                 struct journal **ret_journal) MUST_USE;
+[[nodiscard]] int journal_open(const struct journal_config *config,
+                               struct buf *error, struct journal **ret_journal);
 
 /* Writes the waiting records and a closing one. NULL is allowed. */
 void journal_close(struct journal *journal);

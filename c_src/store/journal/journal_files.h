@@ -4,7 +4,6 @@
 #ifndef QUORATE_STORE_JOURNAL_JOURNAL_FILES_H
 #define QUORATE_STORE_JOURNAL_JOURNAL_FILES_H
 
-#include "base/attr.h"
 #include "base/bytes.h"
 
 #include <stddef.h>
@@ -22,18 +21,18 @@ struct journal_files {
 
 /* Opens the directory and lists its files. On failure nothing is open. 0,
  * ERR_IO. */
-int journal_files_open(struct journal_files *files, const char *dir,
-                       uint64_t size_max) MUST_USE;
+[[nodiscard]] int journal_files_open(struct journal_files *files,
+                                     const char *dir, uint64_t size_max);
 void journal_files_close(struct journal_files *files);
 
 /* Begins a new file with `head`, and deletes the oldest ones. On failure no
  * file is open for writing. 0, ERR_NO_SPACE, ERR_IO. */
-int journal_files_begin(struct journal_files *files,
-                        struct bytes head) MUST_USE;
+[[nodiscard]] int journal_files_begin(struct journal_files *files,
+                                      struct bytes head);
 
 /* Appends whole records: all of them or, on failure, none. 0, ERR_NO_SPACE,
  * ERR_IO. */
-int journal_files_write(struct journal_files *files,
-                        struct bytes records) MUST_USE;
+[[nodiscard]] int journal_files_write(struct journal_files *files,
+                                      struct bytes records);
 
 #endif

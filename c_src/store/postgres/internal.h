@@ -65,31 +65,31 @@ struct pg_store {
 
 /* pg_batch.c: carries out the lane's requests and entries. ERR_LIMIT as the
  * result of a job: its value is bigger than `size` was, which is set now. */
-int pg_batch_run(struct pg_lane *lane) MUST_USE;
-int pg_check_rows(struct pg_link *link, const struct pg_job *job) MUST_USE;
+[[nodiscard]] int pg_batch_run(struct pg_lane *lane);
+[[nodiscard]] int pg_check_rows(struct pg_link *link, const struct pg_job *job);
 
 /* pg_control.c: carries out PG_PROBE or PG_LIST. */
-int pg_control_run(struct pg_link *link, struct pg_job *job) MUST_USE;
+[[nodiscard]] int pg_control_run(struct pg_link *link, struct pg_job *job);
 
 /* pg_carryover.c: carries out the jobs from PG_READ_CARRYOVER to PG_PUT_LOST;
  * and passes the carryover on, if the probe is a successor's claim. */
-int pg_carryover_run(struct pg_link *link, struct pg_job *job) MUST_USE;
-int pg_carryover_pass_on(struct pg_link *link,
-                         const struct pg_job *job) MUST_USE;
+[[nodiscard]] int pg_carryover_run(struct pg_link *link, struct pg_job *job);
+[[nodiscard]] int pg_carryover_pass_on(struct pg_link *link,
+                                       const struct pg_job *job);
 
 /* pg_look.c: fills in the results of a probe, and updates the schema. */
-int pg_look(struct pg_link *link, const struct pg_job *job) MUST_USE;
+[[nodiscard]] int pg_look(struct pg_link *link, const struct pg_job *job);
 /* Returns whether the last statement has missed a table or a function. */
 bool pg_lacks_schema(const struct pg_link *link);
 
 /* pg_evicted.c: carries out the jobs about evicted sandboxes. */
-int pg_evicted_run(struct pg_link *link, struct pg_job *job) MUST_USE;
+[[nodiscard]] int pg_evicted_run(struct pg_link *link, struct pg_job *job);
 
 /* pg_run() for a statement that takes locks. If a frozen member holds them, its
  * session is ended, and the statement is repeated. */
-int pg_run_locking(struct pg_link *link, const char *sql,
-                   const struct pg_parameters *parameters, uint64_t key,
-                   struct pg_result **ret_result) MUST_USE;
+[[nodiscard]] int pg_run_locking(struct pg_link *link, const char *sql,
+                                 const struct pg_parameters *parameters,
+                                 uint64_t key, struct pg_result **ret_result);
 
 /* pg_cache.c: the last known rows, which save the read before a write. The
  * revision of an outdated one makes the write fail. The caller has the lock. */

@@ -8,7 +8,6 @@
 #ifndef QUORATE_STORE_POSTGRES_LIBPQ_H
 #define QUORATE_STORE_POSTGRES_LIBPQ_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 
 struct pg_conn;
@@ -72,6 +71,6 @@ extern struct libpq libpq;
 
 /* Loads libpq, once. 0; or ERR_UNSUPPORTED, and `error` gets a sentence with
  * the package to install. */
-int libpq_load(struct buf *error) MUST_USE;
+[[nodiscard]] int libpq_load(struct buf *error);
 
 #endif

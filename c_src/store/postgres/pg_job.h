@@ -4,7 +4,6 @@
 #ifndef QUORATE_STORE_POSTGRES_PG_JOB_H
 #define QUORATE_STORE_POSTGRES_PG_JOB_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/list.h"
 #include "registry/database.h"
@@ -153,8 +152,8 @@ struct pg_job {
 
 /* Returns a job with a copy of the id, and of a value that is not in a blob.
  * `request` may be NULL. NULL: no memory. */
-struct pg_job *pg_job_new(enum pg_job_type type, struct bytes id,
-                          const struct state_message *request) MUST_USE;
+[[nodiscard]] struct pg_job *pg_job_new(enum pg_job_type type, struct bytes id,
+                                        const struct state_message *request);
 void pg_job_free(struct pg_job *job); /* NULL is allowed */
 
 /* An entry in the answer of PG_LIST. Borrowed from it. */

@@ -5,7 +5,6 @@
 #ifndef QUORATE_STORE_POSTGRES_PG_LINK_H
 #define QUORATE_STORE_POSTGRES_PG_LINK_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "store/postgres/libpq.h"
 #include "store/postgres/pg_job.h"
@@ -60,9 +59,9 @@ uint64_t pg_known_version(const struct pg_binding *binding);
  *   ERR_NO_SPACE  the server's disk is full
  *   ERR_STORE     any other refusal
  *   ERR_NOMEM */
-int pg_run(struct pg_link *link, const char *sql,
-           const struct pg_parameters *parameters, size_t size,
-           struct pg_result **ret_result) MUST_USE;
+[[nodiscard]] int pg_run(struct pg_link *link, const char *sql,
+                         const struct pg_parameters *parameters, size_t size,
+                         struct pg_result **ret_result);
 
 void pg_disconnect(struct pg_link *link);
 

@@ -3,8 +3,6 @@
 #ifndef QUORATE_STORE_POSTGRES_PG_SCHEMA_H
 #define QUORATE_STORE_POSTGRES_PG_SCHEMA_H
 
-#include "base/attr.h"
-
 #include <stdint.h>
 
 enum { PG_SCHEMA_VERSION = 1 };
@@ -35,7 +33,7 @@ struct pg_link;
 /* Creates the schema, or brings it to PG_SCHEMA_VERSION, in one transaction.
  * Errors as of pg_run(); ERR_NOT_FOUND: there is none, and it may not be
  * created. Only `postgres_failover` needs the table of terms. */
-int pg_schema_migrate(struct pg_link *link, bool may_create,
-                      bool with_terms) MUST_USE;
+[[nodiscard]] int pg_schema_migrate(struct pg_link *link, bool may_create,
+                                    bool with_terms);
 
 #endif

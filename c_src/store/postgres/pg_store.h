@@ -22,8 +22,8 @@ struct pg_store_config {
 };
 
 /* Checks the URL, but doesn't connect yet. On error appends a sentence. */
-int pg_store_open(const struct pg_store_config *config, struct buf *error,
-                  struct pg_store **ret_store) MUST_USE;
+[[nodiscard]] int pg_store_open(const struct pg_store_config *config,
+                                struct buf *error, struct pg_store **ret_store);
 
 /* Frees the jobs that were not taken. NULL is allowed. */
 void pg_store_close(struct pg_store *store);

@@ -5,7 +5,6 @@
 #ifndef QUORATE_STORE_POSTGRES_PG_URL_H
 #define QUORATE_STORE_POSTGRES_PG_URL_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 
 #define PG_URL_VARIABLE "QUORATE_POSTGRES_URL"
@@ -16,8 +15,8 @@ bool pg_url_is_given(const char *file);
 /* Loads libpq, and reads and checks the string. `ret_url` gets it with a
  * terminating zero; the caller wipes it, also after an error. On error appends
  * a sentence. */
-int pg_url_read(const char *file, struct buf *ret_url,
-                struct buf *error) MUST_USE;
+[[nodiscard]] int pg_url_read(const char *file, struct buf *ret_url,
+                              struct buf *error);
 
 /* Returns the file with the system's root certificates, if the string of
  * pg_url_read() verifies the server's name and has no roots of its own; else

@@ -15,7 +15,6 @@
 #ifndef QUORATE_STORE_SNAPSHOT_SNAPSHOT_FILE_H
 #define QUORATE_STORE_SNAPSHOT_SNAPSHOT_FILE_H
 
-#include "base/attr.h"
 #include "base/bytes.h"
 
 #include <stddef.h>
@@ -70,16 +69,17 @@ void snapshot_header_encode(const struct snapshot_meta *meta,
 
 /* Decodes a header. 0; ERR_MALFORMED: damaged, or not a header;
  * ERR_UNSUPPORTED: another format version. */
-int snapshot_header_decode(struct bytes header,
-                           struct snapshot_meta *ret_meta) MUST_USE;
+[[nodiscard]] int snapshot_header_decode(struct bytes header,
+                                         struct snapshot_meta *ret_meta);
 
 /* Encodes the header of a chunk. The first 4 bytes are its crc. */
 void snapshot_chunk_encode(uint64_t index, uint64_t number, struct bytes data,
                            uint8_t ret_header[SNAPSHOT_CHUNK_HEADER_SIZE]);
 
 /* Checks a chunk with its header. 0 with its data and crc, or ERR_CORRUPT. */
-int snapshot_chunk_decode(struct bytes chunk, uint64_t index, uint64_t number,
-                          struct bytes *ret_data, uint32_t *ret_crc) MUST_USE;
+[[nodiscard]] int snapshot_chunk_decode(struct bytes chunk, uint64_t index,
+                                        uint64_t number, struct bytes *ret_data,
+                                        uint32_t *ret_crc);
 
 /* Adds a chunk to the checksum, which begins with 0. */
 uint32_t snapshot_checksum(uint32_t checksum, uint32_t chunk_crc);
@@ -88,7 +88,7 @@ void snapshot_footer_encode(const struct snapshot_meta *meta,
                             uint8_t ret_footer[SNAPSHOT_FOOTER_SIZE]);
 
 /* Checks a footer: 0, or ERR_CORRUPT if it doesn't match the header. */
-int snapshot_footer_check(struct bytes footer,
-                          const struct snapshot_meta *meta) MUST_USE;
+[[nodiscard]] int snapshot_footer_check(struct bytes footer,
+                                        const struct snapshot_meta *meta);
 
 #endif

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "store/snapshot/snapshot_reader.h"
 
+#include "base/attr.h"
 #include "base/ensure.h"
 #include "base/err.h"
 #include "store/file.h"

@@ -4,7 +4,6 @@
 #ifndef QUORATE_STORE_SNAPSHOT_SNAPSHOT_READER_H
 #define QUORATE_STORE_SNAPSHOT_SNAPSHOT_READER_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "store/snapshot/snapshot_file.h"
 
@@ -27,18 +26,19 @@ void snapshot_reader_close(struct snapshot_reader *reader);
  * here and below: ERR_NOT_FOUND, ERR_CORRUPT, ERR_UNSUPPORTED (another format
  * version), ERR_IO, ERR_NOMEM; `error` (may be NULL) gets a line that says what
  * is wrong and what to do. That line names `dir`. */
-int snapshot_reader_open(struct snapshot_reader *reader, int dir_fd,
-                         const char *dir, uint64_t index,
-                         struct buf *error) MUST_USE;
+[[nodiscard]] int snapshot_reader_open(struct snapshot_reader *reader,
+                                       int dir_fd, const char *dir,
+                                       uint64_t index, struct buf *error);
 
 /* Reads the next chunk; its data is borrowed until the next call. ERR_NOT_FOUND
  * after the last one: the snapshot is undamaged. */
-int snapshot_reader_next(struct snapshot_reader *reader,
-                         struct bytes *ret_data) MUST_USE;
+[[nodiscard]] int snapshot_reader_next(struct snapshot_reader *reader,
+                                       struct bytes *ret_data);
 
 /* Appends `size` bytes from `offset` on, which must be inside the snapshot. */
-int snapshot_reader_read(struct snapshot_reader *reader, uint64_t offset,
-                         size_t size, struct buf *data) MUST_USE;
+[[nodiscard]] int snapshot_reader_read(struct snapshot_reader *reader,
+                                       uint64_t offset, size_t size,
+                                       struct buf *data);
 
 /* Writes to `error` (may be NULL) that a chunk of this snapshot is damaged. */
 void snapshot_reader_tell(const struct snapshot_reader *reader, const char *dir,
@@ -46,8 +46,8 @@ void snapshot_reader_tell(const struct snapshot_reader *reader, const char *dir,
 
 /* Finds the newest complete snapshot with an index below `below`, by the file
  * names; 0: there is none. ERR_IO. */
-int snapshot_newest(const char *dir, uint64_t below,
-                    uint64_t *ret_index) MUST_USE;
+[[nodiscard]] int snapshot_newest(const char *dir, uint64_t below,
+                                  uint64_t *ret_index);
 
 /* Removes a complete snapshot that can't be used. If that fails, the next start
  * has to check it again. */

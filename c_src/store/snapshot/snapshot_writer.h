@@ -4,7 +4,6 @@
 #ifndef QUORATE_STORE_SNAPSHOT_SNAPSHOT_WRITER_H
 #define QUORATE_STORE_SNAPSHOT_SNAPSHOT_WRITER_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "store/snapshot/snapshot_file.h"
 
@@ -32,24 +31,25 @@ void snapshot_writer_abort(struct snapshot_writer *writer);
 /* Begins a new file. For a received snapshot, `meta` has the expected size and
  * checksum (0: unknown). Errors here and below: ERR_NO_SPACE, ERR_IO,
  * ERR_NOMEM; after them only an abort is possible. */
-int snapshot_writer_begin(struct snapshot_writer *writer, int dir_fd,
-                          enum snapshot_kind kind,
-                          const struct snapshot_meta *meta) MUST_USE;
+[[nodiscard]] int snapshot_writer_begin(struct snapshot_writer *writer,
+                                        int dir_fd, enum snapshot_kind kind,
+                                        const struct snapshot_meta *meta);
 
 /* Continues a partly received snapshot with the same index, size and checksum,
  * which must not be 0. Its complete chunks are kept; the rest is wanted from
  * writer->size on. ERR_NOT_FOUND: there is no such file. */
-int snapshot_writer_resume(struct snapshot_writer *writer, int dir_fd,
-                           const struct snapshot_meta *meta) MUST_USE;
+[[nodiscard]] int snapshot_writer_resume(struct snapshot_writer *writer,
+                                         int dir_fd,
+                                         const struct snapshot_meta *meta);
 
-int snapshot_writer_append(struct snapshot_writer *writer,
-                           struct bytes data) MUST_USE;
+[[nodiscard]] int snapshot_writer_append(struct snapshot_writer *writer,
+                                         struct bytes data);
 
 /* Completes the file, makes it durable and gives it its final name. The caller
  * sets index, term and configuration of `meta`; size and checksum are filled
  * in. ERR_CORRUPT: the received bytes differ from the expected ones. After
  * success no file is open. */
-int snapshot_writer_finish(struct snapshot_writer *writer,
-                           struct snapshot_meta *meta) MUST_USE;
+[[nodiscard]] int snapshot_writer_finish(struct snapshot_writer *writer,
+                                         struct snapshot_meta *meta);
 
 #endif

@@ -15,7 +15,6 @@
 #ifndef QUORATE_STORE_SNAPSHOT_SNAPSHOTS_H
 #define QUORATE_STORE_SNAPSHOT_SNAPSHOTS_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "store/snapshot/snapshot_file.h"
@@ -58,8 +57,8 @@ struct snapshots_result {
 };
 
 /* Starts the thread. 0, ERR_NOMEM, ERR_IO. */
-int snapshots_open(const struct snapshots_config *config,
-                   struct snapshots **ret_snapshots) MUST_USE;
+[[nodiscard]] int snapshots_open(const struct snapshots_config *config,
+                                 struct snapshots **ret_snapshots);
 
 /* Carries out the waiting requests, and ends the thread. An unfinished snapshot
  * is kept if it is a leader's, and removed if it is the own one. NULL is
@@ -70,27 +69,29 @@ void snapshots_close(struct snapshots *snapshots);
  * queue is full: try again after the callback), ERR_NOMEM. */
 
 /* Begins the own snapshot, and drops an unfinished one. */
-int snapshots_begin(struct snapshots *snapshots, uint64_t index) MUST_USE;
-int snapshots_append(struct snapshots *snapshots, struct bytes data) MUST_USE;
+[[nodiscard]] int snapshots_begin(struct snapshots *snapshots, uint64_t index);
+[[nodiscard]] int snapshots_append(struct snapshots *snapshots,
+                                   struct bytes data);
 /* Size and checksum of `meta` are filled in. */
-int snapshots_finish(struct snapshots *snapshots,
-                     const struct snapshot_meta *meta) MUST_USE;
+[[nodiscard]] int snapshots_finish(struct snapshots *snapshots,
+                                   const struct snapshot_meta *meta);
 
 /* Stores a chunk of a leader's snapshot. `meta` has its index and size, and the
  * checksum if known (else 0). The chunk must begin at 0, or where the previous
  * one ended. With a checksum an unfinished snapshot can also be resumed: for a
  * chunk that doesn't fit, STORED has another `end` than the chunk's, and the
  * next chunk must begin there. */
-int snapshots_store(struct snapshots *snapshots,
-                    const struct snapshot_meta *meta, uint64_t offset,
-                    struct bytes data, uint64_t tag) MUST_USE;
-int snapshots_finish_received(struct snapshots *snapshots,
-                              const struct snapshot_meta *meta,
-                              uint64_t tag) MUST_USE;
+[[nodiscard]] int snapshots_store(struct snapshots *snapshots,
+                                  const struct snapshot_meta *meta,
+                                  uint64_t offset, struct bytes data,
+                                  uint64_t tag);
+[[nodiscard]] int snapshots_finish_received(struct snapshots *snapshots,
+                                            const struct snapshot_meta *meta,
+                                            uint64_t tag);
 
 /* Reads a piece to be sent, of at most SNAPSHOT_CHUNK_SIZE bytes. */
-int snapshots_read(struct snapshots *snapshots, uint64_t index, uint64_t offset,
-                   uint32_t size, uint64_t tag) MUST_USE;
+[[nodiscard]] int snapshots_read(struct snapshots *snapshots, uint64_t index,
+                                 uint64_t offset, uint32_t size, uint64_t tag);
 
 /* Keeps complete snapshots from this index on, even if there is a newer one. */
 void snapshots_need(struct snapshots *snapshots, uint64_t index);
@@ -99,7 +100,7 @@ void snapshots_need(struct snapshots *snapshots, uint64_t index);
 uint64_t snapshots_waiting(struct snapshots *snapshots);
 
 /* Takes the next result: 0 or ERR_NOT_FOUND. */
-int snapshots_take(struct snapshots *snapshots,
-                   struct snapshots_result *ret_result) MUST_USE;
+[[nodiscard]] int snapshots_take(struct snapshots *snapshots,
+                                 struct snapshots_result *ret_result);
 
 #endif

@@ -44,14 +44,14 @@ struct entry_db_status {
 };
 
 /* Errors as of state_db_open(); ERR_CORRUPT also if the file is gone. */
-int entry_db_open(const struct entry_db_config *config, struct buf *error,
-                  struct entry_db **ret_db) MUST_USE;
+[[nodiscard]] int entry_db_open(const struct entry_db_config *config,
+                                struct buf *error, struct entry_db **ret_db);
 /* Drops the waiting requests. NULL is allowed. */
 void entry_db_close(struct entry_db *db);
 
 /* Queues a copy of a request. ERR_MALFORMED, ERR_BUSY, ERR_NOMEM. */
-int entry_db_submit(struct entry_db *db, uint64_t from,
-                    struct bytes message) MUST_USE;
+[[nodiscard]] int entry_db_submit(struct entry_db *db, uint64_t from,
+                                  struct bytes message);
 /* Wakes the threads for the requests of a turn. */
 void entry_db_release(struct entry_db *db);
 /* Takes the next answer, which the caller closes. False: none is ready. */
@@ -60,8 +60,10 @@ bool entry_db_take(struct entry_db *db, uint64_t *ret_to,
 
 /* Carries out a request on the calling thread, for programs that queue none.
  * The answer borrows from `out`. Returns its error. */
-int entry_db_run(struct entry_db *db, const struct entry_message *request,
-                 struct buf *out, struct entry_message *ret_answer) MUST_USE;
+[[nodiscard]] int entry_db_run(struct entry_db *db,
+                               const struct entry_message *request,
+                               struct buf *out,
+                               struct entry_message *ret_answer);
 
 struct entry_db_status entry_db_status(struct entry_db *db);
 

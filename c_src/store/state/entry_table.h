@@ -123,8 +123,8 @@ void entry_row_put(struct entry_txn *txn, struct bytes id,
                    struct entry_row row);
 
 /* Finds an item. ERR_NOT_FOUND; ERR_CORRUPT. */
-int entry_item_get(struct entry_txn *txn, struct bytes id,
-                   struct entry *ret_entry) MUST_USE;
+[[nodiscard]] int entry_item_get(struct entry_txn *txn, struct bytes id,
+                                 struct entry *ret_entry);
 /* Copies an id into the answer, and returns the copy. */
 struct bytes entry_answer_id(struct entry_txn *txn, struct bytes id);
 

@@ -17,8 +17,6 @@
 #ifndef QUORATE_STORE_STATE_PACING_H
 #define QUORATE_STORE_STATE_PACING_H
 
-#include "base/attr.h"
-
 #include <lmdb.h>
 #include <stddef.h>
 #include <stdint.h>
@@ -93,8 +91,8 @@ void pacing_hold(struct pacing *pacing, MDB_txn *txn, MDB_dbi dbi, MDB_val key);
  * call, and starts to write all pages that are not held. Bytes that were
  * borrowed from the transaction become invalid. Returns a status of LMDB; after
  * an error the transaction must be aborted, not committed. */
-int pacing_write(struct pacing *pacing, MDB_txn *txn, MDB_dbi dbi,
-                 size_t keep) MUST_USE;
+[[nodiscard]] int pacing_write(struct pacing *pacing, MDB_txn *txn, MDB_dbi dbi,
+                               size_t keep);
 
 /* Notes the duration of a flush of the write-ahead log. Pacing ends if the disk
  * can't keep up with it. */

@@ -4,7 +4,6 @@
 #ifndef QUORATE_STORE_STATE_STATE_BATCH_H
 #define QUORATE_STORE_STATE_STATE_BATCH_H
 
-#include "base/attr.h"
 #include "state/message.h"
 #include "store/state/state_db_item.h"
 #include "store/state/state_db_txn.h"
@@ -14,8 +13,9 @@
 /* Carries out the items of `batch` from `begin` on, up to `*end`, which it
  * lowers if the answers get too big for one range. On an error `*ret_done`
  * items before it are done, and the transaction can only be aborted. */
-int state_batch_carry_out(struct state_txn *txn, struct state_item **batch,
-                          size_t begin, size_t *end, size_t *ret_done) MUST_USE;
+[[nodiscard]] int state_batch_carry_out(struct state_txn *txn,
+                                        struct state_item **batch, size_t begin,
+                                        size_t *end, size_t *ret_done);
 
 /* Sets the answer of an item that could not be carried out. */
 void state_batch_refuse(struct state_item *item, int rv);

@@ -251,7 +251,7 @@ static void *write_loop(void *arg)
         if (prepare_commit(&db->writer, count == 0, is_closing,
                            clock_now_ms() - changed_ms)) {
             /* After a failure it is tried again after a pause. */
-            (void)!state_writer_settle(&db->writer);
+            (void)state_writer_settle(&db->writer);
         }
         if (!state_writer_is_dirty(&db->writer)) {
             settled(db);

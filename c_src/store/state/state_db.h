@@ -5,7 +5,6 @@
 #ifndef QUORATE_STORE_STATE_STATE_DB_H
 #define QUORATE_STORE_STATE_STATE_DB_H
 
-#include "base/attr.h"
 #include "base/blob.h"
 #include "base/buf.h"
 #include "base/bytes.h"
@@ -51,22 +50,22 @@ struct state_db_config {
 /* Checks that all files of an existing store in `dir` are there, since
  * state_db_open() would create missing ones. 0, or ERR_CORRUPT with a line for
  * people in `error`. */
-int state_db_require(const char *dir, struct buf *error) MUST_USE;
+[[nodiscard]] int state_db_require(const char *dir, struct buf *error);
 
 /* Returns whether it is certain that `dir` has no file of a store. */
 bool state_db_is_absent(const char *dir);
 
 /* Opens the store. ERR_CORRUPT, ERR_UNSUPPORTED (another format, also of LMDB),
  * ERR_NO_SPACE, ERR_NOMEM, ERR_IO, with a line for people in `error`. */
-int state_db_open(const struct state_db_config *config, struct buf *error,
-                  struct state_db **ret_db) MUST_USE;
+[[nodiscard]] int state_db_open(const struct state_db_config *config,
+                                struct buf *error, struct state_db **ret_db);
 /* Commits the waiting requests, and ends the thread. NULL is allowed. */
 void state_db_close(struct state_db *db);
 
 /* Queues a replica request (state/message.h) of member `from`; copied. 0,
  * ERR_MALFORMED, ERR_BUSY, ERR_NOMEM. */
-int state_db_submit(struct state_db *db, uint64_t from,
-                    struct bytes message) MUST_USE;
+[[nodiscard]] int state_db_submit(struct state_db *db, uint64_t from,
+                                  struct bytes message);
 
 /* What the log of this member says about a request. */
 struct state_db_log {
@@ -88,25 +87,26 @@ struct state_db_log {
 
 /* As state_db_submit(), for a message of which only `head` is copied. `value`
  * is the rest, in a blob that is held. */
-int state_db_submit_shared(struct state_db *db, uint64_t from,
-                           struct bytes head, struct bytes value,
-                           struct blob *blob, struct state_db_log log) MUST_USE;
+[[nodiscard]] int state_db_submit_shared(struct state_db *db, uint64_t from,
+                                         struct bytes head, struct bytes value,
+                                         struct blob *blob,
+                                         struct state_db_log log);
 
 /* Queues a request for an inventory (state/inventory.h), or for many states
  * (state_fetch.h): ERR_BUSY, ERR_NOMEM.
  */
-int state_db_list(struct state_db *db, uint64_t from,
-                  struct bytes message) MUST_USE;
+[[nodiscard]] int state_db_list(struct state_db *db, uint64_t from,
+                                struct bytes message);
 
 /* Queues the deletion of everything under `id` up to `epoch`: ERR_BUSY,
  * ERR_NOMEM. Works in a full store too. */
-int state_db_delete(struct state_db *db, struct bytes id,
-                    uint64_t epoch) MUST_USE;
+[[nodiscard]] int state_db_delete(struct state_db *db, struct bytes id,
+                                  uint64_t epoch);
 
 /* As state_db_delete(), for a state that has got another replica set by the
  * entry `replica_set`: requests to earlier replica sets stay refused. */
-int state_db_retire(struct state_db *db, struct bytes id,
-                    uint64_t replica_set) MUST_USE;
+[[nodiscard]] int state_db_retire(struct state_db *db, struct bytes id,
+                                  uint64_t replica_set);
 
 /* Wakes the writer for what was queued. Woken for the first request of a turn,
  * it would flush for that one alone while the others wait. */
@@ -114,17 +114,17 @@ void state_db_release(struct state_db *db);
 
 /* Takes the next answer: its receiver, and the message (the caller closes the
  * buf). 0, or ERR_NOT_FOUND if none is ready. */
-int state_db_take(struct state_db *db, uint64_t *ret_to,
-                  struct buf *ret_message) MUST_USE;
+[[nodiscard]] int state_db_take(struct state_db *db, uint64_t *ret_to,
+                                struct buf *ret_message);
 
 /* Reads this member's own newest version on the calling thread, in a short read
  * transaction. 0 with the value appended; ERR_NOT_FOUND, ERR_CORRUPT, ERR_IO,
  * ERR_NOMEM; ERR_LIMIT, at little cost, if the value doesn't fit into
  * `ret_value`. ERR_BUSY: some changes are not in the table yet; a read request
  * finds them. */
-int state_db_get(struct state_db *db, struct bytes id, uint64_t created_epoch,
-                 uint64_t *ret_epoch, uint64_t *ret_seq,
-                 struct buf *ret_value) MUST_USE;
+[[nodiscard]] int state_db_get(struct state_db *db, struct bytes id,
+                               uint64_t created_epoch, uint64_t *ret_epoch,
+                               uint64_t *ret_seq, struct buf *ret_value);
 
 /* Returns whether it is certain that the store has no value. */
 bool state_db_is_empty(struct state_db *db);
@@ -132,8 +132,8 @@ bool state_db_is_empty(struct state_db *db);
 /* Returns a problem with the disk: 0, or the reason why values are refused or
  * writes take longer. It ends by itself. `ret_unreadable` counts the blocks
  * that could not be read since the start. */
-int state_db_trouble(const struct state_db *db,
-                     uint64_t *ret_unreadable) MUST_USE;
+[[nodiscard]] int state_db_trouble(const struct state_db *db,
+                                   uint64_t *ret_unreadable);
 
 /* As pacing_status(). */
 const char *state_db_pacing(const struct state_db *db);

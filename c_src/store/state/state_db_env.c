@@ -503,7 +503,7 @@ int state_env_put_log_end(const struct state_env *env, MDB_txn *txn,
 
 void state_env_age(struct state_env *env)
 {
-    (void)!put_format(env, env->has_places ? format_places : format_value);
+    (void)put_format(env, env->has_places ? format_places : format_value);
 }
 
 bool state_env_is_disk_below(const struct state_env *env, uint64_t size)

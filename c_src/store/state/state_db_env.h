@@ -15,7 +15,6 @@
 #ifndef QUORATE_STORE_STATE_STATE_DB_ENV_H
 #define QUORATE_STORE_STATE_STATE_DB_ENV_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "store/state/file_tail.h"
@@ -48,37 +47,38 @@ struct state_env {
     char path[STATE_ENV_PATH_SIZE_MAX + 16]; /* of the file */
 };
 
-int state_env_open(struct state_env *env, const char *dir, uint64_t map_size,
-                   struct buf *error) MUST_USE;
+[[nodiscard]] int state_env_open(struct state_env *env, const char *dir,
+                                 uint64_t map_size, struct buf *error);
 /* The same for another file than state.mdb: see entry_table.h. */
-int state_env_open_file(struct state_env *env, const char *dir,
-                        const char *name, uint64_t map_size,
-                        struct buf *error) MUST_USE;
+[[nodiscard]] int state_env_open_file(struct state_env *env, const char *dir,
+                                      const char *name, uint64_t map_size,
+                                      struct buf *error);
 void state_env_close(struct state_env *env);
 
 /* Deletes all keys of a file that has no places. */
-int state_env_empty(MDB_txn *txn, MDB_dbi dbi) MUST_USE;
+[[nodiscard]] int state_env_empty(MDB_txn *txn, MDB_dbi dbi);
 
 /* Opens the environment again. LMDB needs this after some errors, mainly in
  * writing its first pages. The caller must have no transaction; those of other
  * threads are waited for. On an error `is_lost` is set. */
-int state_env_reopen(struct state_env *env) MUST_USE;
+[[nodiscard]] int state_env_reopen(struct state_env *env);
 
 /* Adds the reserve to the map, or takes it away. The caller must have no
  * transaction; those of other threads are waited for. */
-int state_env_grow(struct state_env *env) MUST_USE;
+[[nodiscard]] int state_env_grow(struct state_env *env);
 void state_env_shrink(struct state_env *env);
 
 /* Sets the limit for values in the table. As state_env_grow(). */
-int state_env_limit(struct state_env *env, size_t map_size) MUST_USE;
+[[nodiscard]] int state_env_limit(struct state_env *env, size_t map_size);
 
 /* Begins to use the format with places. An earlier release refuses it. */
-int state_env_begin_places(struct state_env *env) MUST_USE;
+[[nodiscard]] int state_env_begin_places(struct state_env *env);
 
-int state_env_get_log_end(const struct state_env *env, MDB_txn *txn,
-                          struct state_log_end *ret_end) MUST_USE;
-int state_env_put_log_end(const struct state_env *env, MDB_txn *txn,
-                          struct state_log_end end) MUST_USE;
+[[nodiscard]] int state_env_get_log_end(const struct state_env *env,
+                                        MDB_txn *txn,
+                                        struct state_log_end *ret_end);
+[[nodiscard]] int state_env_put_log_end(const struct state_env *env,
+                                        MDB_txn *txn, struct state_log_end end);
 
 /* Returns whether no other thread reads: all later reads see the last commit.
  */
@@ -103,8 +103,8 @@ struct state_read {
     MDB_txn *txn; /* NULL after an error */
     bool was_on;  /* of unreadable_as_zeros() */
 };
-int state_env_begin_read(struct state_env *env,
-                         struct state_read *ret_read) MUST_USE;
+[[nodiscard]] int state_env_begin_read(struct state_env *env,
+                                       struct state_read *ret_read);
 void state_env_end_read(struct state_env *env, const struct state_read *read);
 
 /* Turns a status of LMDB into an error. */

@@ -4,7 +4,6 @@
 #ifndef QUORATE_STORE_STATE_STATE_DB_ITEM_H
 #define QUORATE_STORE_STATE_STATE_DB_ITEM_H
 
-#include "base/attr.h"
 #include "base/blob.h"
 #include "base/buf.h"
 #include "base/list.h"
@@ -38,7 +37,7 @@ struct state_item {
 };
 
 /* An item with a copy of `data`; NULL: no memory. */
-struct state_item *state_item_new(struct bytes data) MUST_USE;
+[[nodiscard]] struct state_item *state_item_new(struct bytes data);
 void state_item_free(struct state_item *item);
 
 /* Returns whether its value is large enough for a place of its own, and may

@@ -4,7 +4,6 @@
 #ifndef QUORATE_STORE_STATE_STATE_DB_READ_H
 #define QUORATE_STORE_STATE_STATE_DB_READ_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "store/state/read_ahead.h"
 #include "store/state/state_db_env.h"
@@ -13,20 +12,25 @@
 #include <lmdb.h>
 
 /* Reads the record of an id; an empty one if there is none. */
-int state_txn_get_record(MDB_txn *txn, MDB_dbi dbi, struct bytes id,
-                         struct state_record *ret_record) MUST_USE;
+[[nodiscard]] int state_txn_get_record(MDB_txn *txn, MDB_dbi dbi,
+                                       struct bytes id,
+                                       struct state_record *ret_record);
 
 /* Finds the bytes of a value without its pieces in the table, borrowed until
  * the next change; or appends them to `room`, if they have a place. */
-int state_txn_find_value(const struct state_env *env, MDB_txn *txn,
-                         struct bytes id, const struct state_record *record,
-                         struct buf *room, struct bytes *ret_value) MUST_USE;
+[[nodiscard]] int state_txn_find_value(const struct state_env *env,
+                                       MDB_txn *txn, struct bytes id,
+                                       const struct state_record *record,
+                                       struct buf *room,
+                                       struct bytes *ret_value);
 
 /* As state_txn_find_value(), with the pieces and a check. A value that has
  * pieces is appended to `room`, too. ERR_CORRUPT: damaged. */
-int state_txn_get_value(const struct state_env *env, MDB_txn *txn,
-                        struct bytes id, const struct state_record *record,
-                        struct buf *room, struct bytes *ret_value) MUST_USE;
+[[nodiscard]] int state_txn_get_value(const struct state_env *env, MDB_txn *txn,
+                                      struct bytes id,
+                                      const struct state_record *record,
+                                      struct buf *room,
+                                      struct bytes *ret_value);
 
 /* Returns whether the value of a record is missing, or fails its checksum. */
 bool state_txn_is_lost(const struct state_env *env, MDB_txn *txn,
@@ -34,9 +38,9 @@ bool state_txn_is_lost(const struct state_env *env, MDB_txn *txn,
 
 /* Reads the newest committed version, from any thread. Errors as in
  * state_db_get(). */
-int state_txn_get(struct state_env *env, struct bytes id,
-                  struct state_replica *ret_replica,
-                  struct buf *ret_value) MUST_USE;
+[[nodiscard]] int state_txn_get(struct state_env *env, struct bytes id,
+                                struct state_replica *ret_replica,
+                                struct buf *ret_value);
 
 /* Notes the pages with the record of an id, and perhaps with its value. */
 void state_txn_expect(struct read_ahead *ahead, struct bytes id,

@@ -6,7 +6,6 @@
 #ifndef QUORATE_STORE_STATE_STATE_DB_RECORD_H
 #define QUORATE_STORE_STATE_STATE_DB_RECORD_H
 
-#include "base/attr.h"
 #include "base/bytes.h"
 #include "state/replica.h"
 
@@ -37,7 +36,7 @@ size_t state_record_encode(const struct state_record *record, struct bytes id,
                            uint8_t ret_bytes[STATE_RECORD_SIZE_MAX]);
 
 /* Decodes a record. ERR_CORRUPT: damaged, or the record of another id. */
-int state_record_decode(struct bytes bytes, struct bytes id,
-                        struct state_record *ret_record) MUST_USE;
+[[nodiscard]] int state_record_decode(struct bytes bytes, struct bytes id,
+                                      struct state_record *ret_record);
 
 #endif

@@ -4,7 +4,6 @@
 #ifndef QUORATE_STORE_STATE_STATE_DB_TXN_H
 #define QUORATE_STORE_STATE_STATE_DB_TXN_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "state/message.h"
@@ -40,29 +39,29 @@ struct state_txn {
 /* Begins a write transaction. A small one refuses values, and may use the
  * reserve. Writer thread only. Reopens an environment that LMDB has given
  * up. */
-int state_txn_begin(struct state_env *env, bool is_small,
-                    struct state_txn *ret_txn) MUST_USE;
+[[nodiscard]] int state_txn_begin(struct state_env *env, bool is_small,
+                                  struct state_txn *ret_txn);
 /* As pacing_write(), but an error ends the transaction. */
-int state_txn_write_early(struct state_txn *txn, size_t keep) MUST_USE;
+[[nodiscard]] int state_txn_write_early(struct state_txn *txn, size_t keep);
 /* Both end the transaction. After a failed commit nothing of it is stored. */
-int state_txn_commit(struct state_txn *txn) MUST_USE;
+[[nodiscard]] int state_txn_commit(struct state_txn *txn);
 void state_txn_abort(struct state_txn *txn);
 
 /* Carries out a request to a replica, and appends the encoded answer; none, if
  * this member can't judge a move yet. After an
  * error the transaction can only be aborted: ERR_NO_SPACE, ERR_CORRUPT,
  * ERR_NOMEM, ERR_IO. Damage to this id alone is an answer, not an error. */
-int state_txn_request(struct state_txn *txn,
-                      const struct state_message *request,
-                      struct buf *answer) MUST_USE;
+[[nodiscard]] int state_txn_request(struct state_txn *txn,
+                                    const struct state_message *request,
+                                    struct buf *answer);
 /* Reads the record of an id; an empty record if there is none. */
-int state_txn_record(const struct state_txn *txn, struct bytes id,
-                     struct state_record *ret_record) MUST_USE;
+[[nodiscard]] int state_txn_record(const struct state_txn *txn, struct bytes id,
+                                   struct state_record *ret_record);
 
 /* Carry out state_replica_forget() and state_replica_retire(). */
-int state_txn_forget(struct state_txn *txn, struct bytes id,
-                     uint64_t epoch) MUST_USE;
-int state_txn_retire(struct state_txn *txn, struct bytes id,
-                     uint64_t replica_set) MUST_USE;
+[[nodiscard]] int state_txn_forget(struct state_txn *txn, struct bytes id,
+                                   uint64_t epoch);
+[[nodiscard]] int state_txn_retire(struct state_txn *txn, struct bytes id,
+                                   uint64_t replica_set);
 
 #endif

@@ -6,21 +6,22 @@
 #ifndef QUORATE_STORE_STATE_STATE_PIECES_H
 #define QUORATE_STORE_STATE_STATE_PIECES_H
 
-#include "base/attr.h"
 #include "store/state/state_db_env.h"
 
 #include <stdint.h>
 
-int state_pieces_put(const struct state_env *env, MDB_txn *txn, struct bytes id,
-                     uint32_t number, struct bytes piece) MUST_USE;
+[[nodiscard]] int state_pieces_put(const struct state_env *env, MDB_txn *txn,
+                                   struct bytes id, uint32_t number,
+                                   struct bytes piece);
 
 /* Appends the first `count` pieces. ERR_CORRUPT: a piece is missing. */
-int state_pieces_get(const struct state_env *env, MDB_txn *txn, struct bytes id,
-                     uint32_t count, struct buf *ret_value) MUST_USE;
+[[nodiscard]] int state_pieces_get(const struct state_env *env, MDB_txn *txn,
+                                   struct bytes id, uint32_t count,
+                                   struct buf *ret_value);
 
 /* Deletes the first `count` pieces, and any that follow them: a damaged record
  * has lost their count. */
-int state_pieces_drop(const struct state_env *env, MDB_txn *txn,
-                      struct bytes id, uint32_t count) MUST_USE;
+[[nodiscard]] int state_pieces_drop(const struct state_env *env, MDB_txn *txn,
+                                    struct bytes id, uint32_t count);
 
 #endif

@@ -6,21 +6,20 @@
 #ifndef QUORATE_STORE_STATE_STATE_PLACES_H
 #define QUORATE_STORE_STATE_STATE_PLACES_H
 
-#include "base/attr.h"
 #include "store/state/state_db_env.h"
 
 #include <stdint.h>
 
 /* Opens the table, or creates it. */
-int state_places_open(struct state_env *env, MDB_txn *txn) MUST_USE;
+[[nodiscard]] int state_places_open(struct state_env *env, MDB_txn *txn);
 
 /* Notes that the value of `size` bytes at `place` is used instead of the
  * earlier one; 0: there is none. */
-int state_places_replace(const struct state_env *env, MDB_txn *txn,
-                         uint64_t old_place, uint64_t place,
-                         uint32_t size) MUST_USE;
+[[nodiscard]] int state_places_replace(const struct state_env *env,
+                                       MDB_txn *txn, uint64_t old_place,
+                                       uint64_t place, uint32_t size);
 
 /* Marks all of them in state_env.values. */
-int state_places_mark(struct state_env *env) MUST_USE;
+[[nodiscard]] int state_places_mark(struct state_env *env);
 
 #endif

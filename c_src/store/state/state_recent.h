@@ -11,7 +11,6 @@
 #ifndef QUORATE_STORE_STATE_STATE_RECENT_H
 #define QUORATE_STORE_STATE_STATE_RECENT_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "state/message.h"
 #include "store/state/state_db_item.h"
@@ -22,7 +21,8 @@ struct state_recent {
     struct state_recent_slot *slots; /* owned; by the hash of the id */
 };
 
-int state_recent_open(struct state_recent *recent) MUST_USE; /* ERR_NOMEM */
+[[nodiscard]] int
+state_recent_open(struct state_recent *recent); /* ERR_NOMEM */
 void state_recent_close(struct state_recent *recent);
 
 /* Notes a write that begins to wait. */
@@ -34,8 +34,8 @@ void state_recent_note(struct state_recent *recent,
                        const struct state_item *item);
 
 /* Encodes the answer to a brief question. False: the store must answer. */
-bool state_recent_answer(const struct state_recent *recent,
-                         const struct state_message *question,
-                         struct buf *answer) MUST_USE;
+[[nodiscard]] bool state_recent_answer(const struct state_recent *recent,
+                                       const struct state_message *question,
+                                       struct buf *answer);
 
 #endif

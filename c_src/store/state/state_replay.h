@@ -11,7 +11,6 @@
 #ifndef QUORATE_STORE_STATE_STATE_REPLAY_H
 #define QUORATE_STORE_STATE_STATE_REPLAY_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "store/state/state_db_item.h"
 #include "store/state/state_db_txn.h"
@@ -27,14 +26,14 @@ void state_replay_put(struct buf *record, const struct state_item *item);
 
 /* Counts the whole records after a crash, and sets the generation of `journal`.
  * Errors as in state_wal_next(), except the end. */
-int state_replay_count(struct state_wal *journal,
-                       const struct state_values *values,
-                       uint64_t *ret_count) MUST_USE;
+[[nodiscard]] int state_replay_count(struct state_wal *journal,
+                                     const struct state_values *values,
+                                     uint64_t *ret_count);
 
 /* Carries out at most `count` records of `journal` from its offset on, but for
  * those that the table has, and moves the offset. Errors as in
  * state_txn_request() and state_wal_next(), except the end. */
-int state_replay(struct state_wal *journal, uint64_t count,
-                 struct state_txn *txn) MUST_USE;
+[[nodiscard]] int state_replay(struct state_wal *journal, uint64_t count,
+                               struct state_txn *txn);
 
 #endif

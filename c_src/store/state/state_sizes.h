@@ -4,7 +4,6 @@
 #ifndef QUORATE_STORE_STATE_STATE_SIZES_H
 #define QUORATE_STORE_STATE_STATE_SIZES_H
 
-#include "base/attr.h"
 #include "base/bytes.h"
 #include "state/version.h"
 
@@ -38,10 +37,12 @@ typedef void state_sizes_cb(void *arg, struct bytes id, uint32_t size);
 
 /* Reads at most `count` records, from any thread. ERR_BUSY: try again;
  * ERR_NOMEM, ERR_IO. */
-int state_sizes_next(struct state_db *db, struct state_sizes *sizes,
-                     uint32_t count, state_sizes_cb *visit, void *arg) MUST_USE;
-int state_sizes_of(struct state_env *env, struct state_sizes *sizes,
-                   uint32_t count, state_sizes_cb *visit, void *arg) MUST_USE;
+[[nodiscard]] int state_sizes_next(struct state_db *db,
+                                   struct state_sizes *sizes, uint32_t count,
+                                   state_sizes_cb *visit, void *arg);
+[[nodiscard]] int state_sizes_of(struct state_env *env,
+                                 struct state_sizes *sizes, uint32_t count,
+                                 state_sizes_cb *visit, void *arg);
 
 /* Returns whether no record has a value or is damaged. It reads a few thousand
  * records at most, and is false if there are more. */

@@ -3,8 +3,6 @@
 #ifndef QUORATE_STORE_STATE_STATE_SPACE_H
 #define QUORATE_STORE_STATE_STATE_SPACE_H
 
-#include "base/attr.h"
-
 #include <stddef.h>
 #include <stdint.h>
 
@@ -19,16 +17,16 @@ struct state_space {
 void state_space_close(struct state_space *space);
 
 /* Adds free pages, up to `size`. ERR_NOMEM: nothing has changed. */
-int state_space_extend(struct state_space *space, size_t size) MUST_USE;
+[[nodiscard]] int state_space_extend(struct state_space *space, size_t size);
 
 /* Takes `count` free pages in a row. False: there are none. */
-bool state_space_take(struct state_space *space, size_t count,
-                      size_t *ret_first) MUST_USE;
+[[nodiscard]] bool state_space_take(struct state_space *space, size_t count,
+                                    size_t *ret_first);
 
 /* Takes these pages. False: they aren't all there and free, and nothing has
  * changed. */
-bool state_space_mark(struct state_space *space, size_t first,
-                      size_t count) MUST_USE;
+[[nodiscard]] bool state_space_mark(struct state_space *space, size_t first,
+                                    size_t count);
 
 /* Gives back pages that are in use. */
 void state_space_release(struct state_space *space, size_t first, size_t count);

@@ -294,7 +294,7 @@ void state_values_mark(struct state_values *values, uint64_t place, size_t size)
         return;
     }
     extent = extent_of(place, size);
-    (void)!state_space_mark(&values->space, extent.first, extent.count);
+    (void)state_space_mark(&values->space, extent.first, extent.count);
 }
 
 /* --- The reserve ---------------------------------------------------------- */
@@ -331,6 +331,6 @@ void state_values_regain(struct state_values *values)
     }
     if (values->is_reserve_given) {
         /* A part may have been there. A failure only costs that room. */
-        (void)!punch_reserve(values);
+        (void)punch_reserve(values);
     }
 }

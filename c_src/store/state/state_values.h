@@ -15,7 +15,6 @@
 #ifndef QUORATE_STORE_STATE_STATE_VALUES_H
 #define QUORATE_STORE_STATE_STATE_VALUES_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "store/state/state_space.h"
@@ -57,7 +56,7 @@ struct state_values {
 };
 
 /* `fd` is the file of the write-ahead log. ERR_IO. */
-int state_values_open(struct state_values *values, int fd) MUST_USE;
+[[nodiscard]] int state_values_open(struct state_values *values, int fd);
 void state_values_close(struct state_values *values);
 
 static inline size_t state_values_pages(size_t size)
@@ -75,24 +74,25 @@ static inline uint64_t state_values_size(const struct state_values *values)
 uint64_t state_values_used(const struct state_values *values);
 
 /* Enlarges the file. ERR_NO_SPACE, ERR_IO, ERR_NOMEM. */
-int state_values_grow(struct state_values *values, size_t pages) MUST_USE;
+[[nodiscard]] int state_values_grow(struct state_values *values, size_t pages);
 
 /* Writes a value, not yet flushed. ERR_NO_SPACE: no pages in a row; ERR_IO. */
-int state_values_put(struct state_values *values, struct bytes value,
-                     uint64_t *ret_place) MUST_USE;
+[[nodiscard]] int state_values_put(struct state_values *values,
+                                   struct bytes value, uint64_t *ret_place);
 
 /* An empty buffer for a value that the writer reads. */
 struct buf *state_values_room(struct state_values *values);
 
 /* Appends the bytes at a place, from any thread. ERR_CORRUPT: they can't be
  * read; ERR_NOMEM, ERR_LIMIT. */
-int state_values_get(const struct state_values *values, uint64_t place,
-                     size_t size, struct buf *ret_value) MUST_USE;
+[[nodiscard]] int state_values_get(const struct state_values *values,
+                                   uint64_t place, size_t size,
+                                   struct buf *ret_value);
 
 /* Begins to learn what is in use: nothing, but for the places that are marked
  * then. One outside of the file is ignored, since it has lost its value. No
  * other thread reads meanwhile. ERR_NOMEM. */
-int state_values_begin_map(struct state_values *values) MUST_USE;
+[[nodiscard]] int state_values_begin_map(struct state_values *values);
 void state_values_mark(struct state_values *values, uint64_t place,
                        size_t size);
 
@@ -115,7 +115,7 @@ void state_values_reuse(struct state_values *values);
 
 /* Gives the reserve to a full disk, so that the table can be committed, and
  * takes it back. False: there is none, or it was given already. */
-bool state_values_yield(struct state_values *values) MUST_USE;
+[[nodiscard]] bool state_values_yield(struct state_values *values);
 void state_values_regain(struct state_values *values);
 
 #endif

@@ -18,7 +18,6 @@
 #ifndef QUORATE_STORE_STATE_STATE_WAL_H
 #define QUORATE_STORE_STATE_STATE_WAL_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
 
@@ -65,30 +64,32 @@ struct state_wal {
 /* Opens or creates the file `state.journal` in `dir`. state_wal_next() then
  * returns its records. ERR_NO_SPACE, ERR_IO, ERR_NOMEM, with a line in
  * `error`. */
-int state_wal_open(struct state_wal *journal, const char *dir,
-                   struct buf *error) MUST_USE;
+[[nodiscard]] int state_wal_open(struct state_wal *journal, const char *dir,
+                                 struct buf *error);
 void state_wal_close(struct state_wal *journal);
 
 /* Returns the data of the next record after a crash, borrowed until the next
  * call. ERR_NOT_FOUND at the end; ERR_CORRUPT if a valid record of the same
  * generation, which is not `in_table`, follows a damaged one (none follows a
  * torn last record); ERR_IO, ERR_NOMEM. */
-int state_wal_next(struct state_wal *journal, struct bytes *ret_data) MUST_USE;
+[[nodiscard]] int state_wal_next(struct state_wal *journal,
+                                 struct bytes *ret_data);
 
 /* Checks the log against the generation of LMDB's last commit. ERR_STALE_EPOCH:
  * a record was written after a later commit; ERR_CORRUPT: LMDB lacks records
  * that follow a damaged first record; ERR_IO, ERR_NOMEM. */
-int state_wal_check(struct state_wal *journal, uint64_t committed) MUST_USE;
+[[nodiscard]] int state_wal_check(struct state_wal *journal,
+                                  uint64_t committed);
 
 /* Writes a record: begin, append to `journal->record`, write. ERR_LIMIT: no
  * room until the next state_wal_reset(). ERR_IO: the record may or may not
  * be on disk, and the log can't be used any more. */
 void state_wal_begin(struct state_wal *journal);
 bool state_wal_has_room(const struct state_wal *journal, size_t size);
-int state_wal_write(struct state_wal *journal) MUST_USE;
+[[nodiscard]] int state_wal_write(struct state_wal *journal);
 
 /* Flushes the file: the values behind the log, too. ERR_IO. */
-int state_wal_flush(struct state_wal *journal) MUST_USE;
+[[nodiscard]] int state_wal_flush(struct state_wal *journal);
 
 /* Begins the next generation, after LMDB has committed all records. */
 void state_wal_reset(struct state_wal *journal);

@@ -27,7 +27,6 @@
 #ifndef QUORATE_STORE_STATE_STATE_WRITER_H
 #define QUORATE_STORE_STATE_STATE_WRITER_H
 
-#include "base/attr.h"
 #include "base/err.h"
 #include "store/state/commit_delay.h"
 #include "store/state/state_db.h"
@@ -68,8 +67,9 @@ struct state_writer {
 
 /* Opens both files, and carries out the records of the write-ahead log. Errors
  * as in state_db_open(). */
-int state_writer_open(struct state_writer *writer, const char *dir,
-                      uint64_t map_size, struct buf *error) MUST_USE;
+[[nodiscard]] int state_writer_open(struct state_writer *writer,
+                                    const char *dir, uint64_t map_size,
+                                    struct buf *error);
 /* Commits the open transaction. */
 void state_writer_close(struct state_writer *writer);
 
@@ -85,7 +85,7 @@ static inline bool state_writer_is_dirty(const struct state_writer *writer)
 {
     return writer->is_open || writer->is_behind || writer->failure != 0;
 }
-int state_writer_settle(struct state_writer *writer) MUST_USE;
+[[nodiscard]] int state_writer_settle(struct state_writer *writer);
 
 /* Returns whether the open transaction has changes whose pages are paced. */
 static inline bool state_writer_is_paced(const struct state_writer *writer)
@@ -98,14 +98,15 @@ static inline bool state_writer_is_paced(const struct state_writer *writer)
  * held until STATE_DIRTY_MS, and all by STATE_PACED_MS, or sooner if the
  * write-ahead log fills up. Returns whether it is time to settle. */
 enum { STATE_DIRTY_MS = 500, STATE_PACED_MS = 2500 };
-bool state_writer_pace(struct state_writer *writer, uint64_t age_ms) MUST_USE;
+[[nodiscard]] bool state_writer_pace(struct state_writer *writer,
+                                     uint64_t age_ms);
 
 /* Returns whether it is time to settle a transaction that is not paced: from
  * STATE_DIRTY_MS on, unless commit_delay.h lets it stay open. */
 bool state_writer_is_due(struct state_writer *writer, uint64_t age_ms);
 
 /* Opens the transaction with all acknowledged changes, unless it is open. */
-int state_writer_begin(struct state_writer *writer) MUST_USE;
+[[nodiscard]] int state_writer_begin(struct state_writer *writer);
 /* Aborts it. The write-ahead log has its acknowledged part. */
 void state_writer_undo(struct state_writer *writer);
 
@@ -115,8 +116,8 @@ void state_writer_note_failure(struct state_writer *writer, int failure,
 
 /* Commits a transaction that has all of the write-ahead log before the record
  * `number`, so that a start doesn't carry it out again. */
-int state_writer_commit(struct state_writer *writer, struct state_txn *txn,
-                        uint64_t number) MUST_USE;
+[[nodiscard]] int state_writer_commit(struct state_writer *writer,
+                                      struct state_txn *txn, uint64_t number);
 
 /* To be called after each commit of the table. */
 void state_writer_committed(struct state_writer *writer);
@@ -125,8 +126,8 @@ void state_writer_committed(struct state_writer *writer);
 void state_writer_map(struct state_writer *writer);
 
 /* Leaves the table what the values don't have of the size limit. */
-int state_writer_share(struct state_writer *writer,
-                       uint64_t values_size) MUST_USE;
+[[nodiscard]] int state_writer_share(struct state_writer *writer,
+                                     uint64_t values_size);
 
 /* Makes room for the large values of a batch. Where there is none they go into
  * the table. */

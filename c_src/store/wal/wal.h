@@ -12,7 +12,6 @@
 #ifndef QUORATE_STORE_WAL_WAL_H
 #define QUORATE_STORE_WAL_WAL_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "raft/raft.h"
 #include "store/wal/wal_record.h"
@@ -63,14 +62,16 @@ struct wal_recovery {
  * tail, missing files, or missing entries between the snapshot and the first
  * entry. Nothing is changed then, and `ret_error` (may be NULL) gets file,
  * offset, cause and remedy as text. ERR_UNSUPPORTED: another format version. */
-int wal_open(const struct wal_config *config, struct wal_recovery *ret_recovery,
-             struct buf *ret_error, struct wal **ret_wal) MUST_USE;
+[[nodiscard]] int wal_open(const struct wal_config *config,
+                           struct wal_recovery *ret_recovery,
+                           struct buf *ret_error, struct wal **ret_wal);
 void wal_recovery_close(struct wal_recovery *recovery);
 
 /* Copies and queues a write. 0, ERR_NOMEM, ERR_LIMIT (the queue is full), or
  * the status of an earlier failure. The log may only be reset once the snapshot
  * that ends at its new base is on disk. */
-int wal_submit(struct wal *wal, const struct raft_persist *persist) MUST_USE;
+[[nodiscard]] int wal_submit(struct wal *wal,
+                             const struct raft_persist *persist);
 
 /* Notes that a snapshot of the state after the entry at `index` is on disk.
  * Files without newer entries are removed in the background. With a smaller

@@ -18,7 +18,6 @@
 #ifndef QUORATE_STORE_WAL_WAL_DIRECT_H
 #define QUORATE_STORE_WAL_WAL_DIRECT_H
 
-#include "base/attr.h"
 #include "base/bytes.h"
 #include "store/wal/wal_segment.h"
 
@@ -45,17 +44,17 @@ void wal_direct_close(struct wal_direct *direct);
 /* Continues at the end of a segment, whose contents are prepared and on disk.
  * Closes the previous segment. ERR_UNSUPPORTED: not possible on this file
  * system; ERR_NOMEM; ERR_IO, ERR_NO_SPACE. After an error nothing is open. */
-int wal_direct_open(struct wal_direct *direct, int dir_fd,
-                    const struct wal_segment *segment) MUST_USE;
+[[nodiscard]] int wal_direct_open(struct wal_direct *direct, int dir_fd,
+                                  const struct wal_segment *segment);
 
 /* Tests direct writing: writes the last block again, unchanged.
  * ERR_UNSUPPORTED: not possible with this block size; ERR_IO, ERR_NO_SPACE. */
-int wal_direct_probe(struct wal_direct *direct) MUST_USE;
+[[nodiscard]] int wal_direct_probe(struct wal_direct *direct);
 
 /* Writes the bytes after the first `*done`, and increases `*done` to the number
  * of bytes on disk. After ERR_NO_SPACE the same call continues. ERR_IO is
  * final. */
-int wal_direct_write(struct wal_direct *direct, struct bytes bytes,
-                     size_t *done) MUST_USE;
+[[nodiscard]] int wal_direct_write(struct wal_direct *direct,
+                                   struct bytes bytes, size_t *done);
 
 #endif

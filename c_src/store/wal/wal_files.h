@@ -7,7 +7,6 @@
 #ifndef QUORATE_STORE_WAL_WAL_FILES_H
 #define QUORATE_STORE_WAL_WAL_FILES_H
 
-#include "base/attr.h"
 #include "store/wal/wal_record.h"
 
 #include <stdatomic.h>
@@ -30,7 +29,7 @@ void wal_files_init(struct wal_files *files);
 void wal_files_close(struct wal_files *files);
 
 /* Adds a new file. 0 or ERR_NOMEM. */
-int wal_files_add(struct wal_files *files, uint64_t number) MUST_USE;
+[[nodiscard]] int wal_files_add(struct wal_files *files, uint64_t number);
 
 /* Notes a record that was written to the last file. A base makes all older
  * entries obsolete. */
@@ -39,6 +38,7 @@ void wal_files_note(struct wal_files *files, const struct wal_payload *payload);
 /* Removes the first file from the list and, durably, from the directory, if all
  * of its entries are covered up to `index`. 0; ERR_NOT_FOUND if they are not;
  * ERR_IO (it is off the list then, but may still exist). */
-int wal_files_cut(struct wal_files *files, int dir_fd, uint64_t index) MUST_USE;
+[[nodiscard]] int wal_files_cut(struct wal_files *files, int dir_fd,
+                                uint64_t index);
 
 #endif

@@ -9,17 +9,15 @@
 #ifndef QUORATE_STORE_WAL_WAL_MARK_H
 #define QUORATE_STORE_WAL_WAL_MARK_H
 
-#include "base/attr.h"
-
 #include <stdint.h>
 
 #define WAL_MARK_NAME "log"
 
 /* Writes and flushes. ERR_NO_SPACE, ERR_IO. */
-int wal_mark_put(int dir_fd, uint64_t newest) MUST_USE;
+[[nodiscard]] int wal_mark_put(int dir_fd, uint64_t newest);
 
 /* Reads the number. ERR_NOT_FOUND: there is no such file; ERR_MALFORMED;
  * ERR_IO. */
-int wal_mark_get(int dir_fd, uint64_t *ret_newest) MUST_USE;
+[[nodiscard]] int wal_mark_get(int dir_fd, uint64_t *ret_newest);
 
 #endif

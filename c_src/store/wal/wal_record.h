@@ -21,7 +21,6 @@
 #ifndef QUORATE_STORE_WAL_WAL_RECORD_H
 #define QUORATE_STORE_WAL_WAL_RECORD_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "raft/raft.h"
@@ -77,11 +76,12 @@ void wal_record_seal(uint8_t *data, uint64_t flushed);
 /* Reads the record at the start of `bytes`: 0; ERR_TRUNCATED (its end is
  * missing); ERR_MALFORMED (no valid header); or ERR_CORRUPT (valid header,
  * damaged payload; `ret_record` is set). */
-int wal_record_read(struct bytes bytes, struct wal_record *ret_record) MUST_USE;
+[[nodiscard]] int wal_record_read(struct bytes bytes,
+                                  struct wal_record *ret_record);
 
 /* Decodes the payload of a record: 0 or ERR_MALFORMED. */
-int wal_payload_decode(const struct wal_record *record,
-                       struct wal_payload *ret_payload) MUST_USE;
+[[nodiscard]] int wal_payload_decode(const struct wal_record *record,
+                                     struct wal_payload *ret_payload);
 
 /* Reads the next entry of a decoded payload. The caller sets `index`. */
 void wal_payload_next(struct cursor *cursor, struct raft_entry *ret_entry);

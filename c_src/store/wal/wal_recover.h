@@ -4,7 +4,6 @@
 #ifndef QUORATE_STORE_WAL_WAL_RECOVER_H
 #define QUORATE_STORE_WAL_WAL_RECOVER_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "store/wal/wal.h"
 #include "store/wal/wal_files.h"
@@ -21,8 +20,8 @@ struct wal_tail {
 };
 
 /* `dir_fd` is open on `config->dir`. Results as in wal_open(). */
-int wal_recover(const struct wal_config *config, int dir_fd,
-                struct wal_recovery *ret_recovery, struct buf *ret_error,
-                struct wal_tail *ret_tail) MUST_USE;
+[[nodiscard]] int wal_recover(const struct wal_config *config, int dir_fd,
+                              struct wal_recovery *ret_recovery,
+                              struct buf *ret_error, struct wal_tail *ret_tail);
 
 #endif

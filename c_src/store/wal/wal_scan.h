@@ -4,7 +4,6 @@
 #ifndef QUORATE_STORE_WAL_WAL_SCAN_H
 #define QUORATE_STORE_WAL_WAL_SCAN_H
 
-#include "base/attr.h"
 #include "base/bytes.h"
 
 #include <stddef.h>
@@ -25,7 +24,8 @@ struct wal_aftermath {
 };
 
 /* Reads the file. ERR_IO, ERR_NOMEM, ERR_LIMIT (far too big). */
-int wal_scan_open(int dir_fd, uint64_t number, struct wal_scan *scan) MUST_USE;
+[[nodiscard]] int wal_scan_open(int dir_fd, uint64_t number,
+                                struct wal_scan *scan);
 void wal_scan_close(struct wal_scan *scan);
 
 /* Returns the bytes from `offset` (0..size) on. */

@@ -16,7 +16,6 @@
 #ifndef QUORATE_STORE_WAL_WAL_SEGMENT_H
 #define QUORATE_STORE_WAL_WAL_SEGMENT_H
 
-#include "base/attr.h"
 #include "base/bytes.h"
 
 #include <stddef.h>
@@ -71,19 +70,19 @@ void wal_segment_close(struct wal_segment *segment);
 void wal_segment_discard(struct wal_segment *segment, int dir_fd);
 
 /* Creates the file of `size` bytes, to be prepared. ERR_NO_SPACE, ERR_IO. */
-int wal_segment_create(struct wal_segment *segment, int dir_fd, uint64_t number,
-                       size_t size) MUST_USE;
+[[nodiscard]] int wal_segment_create(struct wal_segment *segment, int dir_fd,
+                                     uint64_t number, size_t size);
 
 /* The same in memory, for a log whose directory was deleted. */
-int wal_segment_create_unlinked(struct wal_segment *segment, uint64_t number,
-                                size_t size) MUST_USE;
+[[nodiscard]] int wal_segment_create_unlinked(struct wal_segment *segment,
+                                              uint64_t number, size_t size);
 
 /* Returns whether the open file has no name any more. */
 bool wal_segment_is_unlinked(const struct wal_segment *segment);
 
 /* Fills the next part with zeros, and flushes file and directory after the last
  * one. After an error the file can only be discarded. */
-int wal_segment_prepare(struct wal_segment *segment, int dir_fd) MUST_USE;
+[[nodiscard]] int wal_segment_prepare(struct wal_segment *segment, int dir_fd);
 
 bool wal_segment_is_prepared(const struct wal_segment *segment);
 
@@ -91,22 +90,23 @@ bool wal_segment_is_prepared(const struct wal_segment *segment);
 void wal_segment_extend(struct wal_segment *segment, size_t size);
 
 /* Writes and flushes the header. */
-int wal_segment_begin(struct wal_segment *segment,
-                      const struct wal_segment_header *header) MUST_USE;
+[[nodiscard]] int wal_segment_begin(struct wal_segment *segment,
+                                    const struct wal_segment_header *header);
 
 /* Decodes a header. 0; ERR_MALFORMED: not a header; ERR_UNSUPPORTED: another
  * format version. */
-int wal_segment_header_decode(struct bytes bytes,
-                              struct wal_segment_header *ret_header) MUST_USE;
+[[nodiscard]] int
+wal_segment_header_decode(struct bytes bytes,
+                          struct wal_segment_header *ret_header);
 
 /* Writes all bytes at `offset`, without a flush. */
-int wal_segment_write(const struct wal_segment *segment, struct bytes bytes,
-                      size_t offset) MUST_USE;
+[[nodiscard]] int wal_segment_write(const struct wal_segment *segment,
+                                    struct bytes bytes, size_t offset);
 
 /* Reads `size` bytes from `offset` on. ERR_IO also if the file ends before. */
-int wal_segment_read(int fd, uint8_t *data, size_t size,
-                     size_t offset) MUST_USE;
+[[nodiscard]] int wal_segment_read(int fd, uint8_t *data, size_t size,
+                                   size_t offset);
 
-int wal_segment_flush(const struct wal_segment *segment) MUST_USE;
+[[nodiscard]] int wal_segment_flush(const struct wal_segment *segment);
 
 #endif

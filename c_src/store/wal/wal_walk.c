@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "store/wal/wal_walk.h"
 
+#include "base/attr.h"
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"

@@ -14,7 +14,6 @@
 #ifndef QUORATE_STORE_WAL_WAL_WALK_H
 #define QUORATE_STORE_WAL_WAL_WALK_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "store/wal/wal_record.h"
 #include "store/wal/wal_segment.h"
@@ -71,6 +70,7 @@ struct wal_walk {
  * end of the walk. 0, ERR_CORRUPT, ERR_UNSUPPORTED, ERR_IO, ERR_NOMEM,
  * ERR_LIMIT, or the result of a visitor; `error` has a line for the first two
  * errors. */
-int wal_walk(struct wal_walk *walk, const struct wal_visitor *visitor) MUST_USE;
+[[nodiscard]] int wal_walk(struct wal_walk *walk,
+                           const struct wal_visitor *visitor);
 
 #endif

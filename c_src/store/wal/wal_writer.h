@@ -5,7 +5,6 @@
 #ifndef QUORATE_STORE_WAL_WAL_WRITER_H
 #define QUORATE_STORE_WAL_WAL_WRITER_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "metrics/histogram.h"
 #include "store/wal/wal.h"
@@ -45,13 +44,14 @@ void wal_writer_close(struct wal_writer *writer);
 
 /* Continues where recovery ended. Takes the contents of `tail`, even on
  * failure. */
-int wal_writer_start(struct wal_writer *writer,
-                     const struct wal_recovery *recovery,
-                     const struct wal_tail *tail) MUST_USE;
+[[nodiscard]] int wal_writer_start(struct wal_writer *writer,
+                                   const struct wal_recovery *recovery,
+                                   const struct wal_tail *tail);
 
 /* Seals, writes and flushes unsealed records. 0, or a final error: ERR_IO,
  * ERR_NOMEM; ERR_NO_SPACE if `wait` returned false. */
-int wal_writer_run(struct wal_writer *writer, struct buf *records) MUST_USE;
+[[nodiscard]] int wal_writer_run(struct wal_writer *writer,
+                                 struct buf *records);
 
 /* Names the current file in the mark. */
 void wal_writer_mark(const struct wal_writer *writer);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Members as `quorate start` runs them, under a service manager that starts
  * them again whenever they end. */
+#include "base/attr.h"
 #include "base/ensure.h"
 #include "cluster/descriptor.h"
 #include "node/internal.h"

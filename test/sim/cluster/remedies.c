@@ -2,6 +2,7 @@
  * After the faults, the operator undoes what users have left behind, and
  * applies the remedies that the manual gives for what waits for a person. None
  * of these calls repairs a replica. */
+#include "base/attr.h"
 #include "node/consensus/consensus.h"
 #include "node/membership/membership.h"
 #include "registry/conflict_copies.h"

@@ -228,7 +228,7 @@ static void found(struct node *node, void *arg, int rv,
     sandbox = registry_sandbox(&node->machine.registry, id_of(id));
     oracle_read(host_of(node), id, entry);
     if (entry != NULL) {
-        (void)!eviction_load(node, id_of(id), NULL, NULL);
+        (void)eviction_load(node, id_of(id), NULL, NULL);
     } else if (sandbox == NULL || kept_is_adopted(sandbox)) {
         const struct command claim = claim_of(id, eviction_epoch(node));
 

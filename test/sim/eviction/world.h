@@ -16,6 +16,7 @@
 #ifndef QUORATE_TEST_SIM_EVICTION_WORLD_H
 #define QUORATE_TEST_SIM_EVICTION_WORLD_H
 
+#include "base/attr.h"
 #include "base/ensure.h"
 #include "base/mem.h"
 #include "node/states/entries/entries.h"

@@ -512,7 +512,7 @@ static void the_table_counts_them_like_a_plain_search(void **state)
             rows[i].sandboxes = least + any_amount(&rng, 100);
         }
         same = rng;
-        (void)!placement_select(rows, count, &request, &same, &index);
+        (void)placement_select(rows, count, &request, &same, &index);
         assert_int_equal(choose_in_table(&workers, rows, count, &request, &rng),
                          index);
     }

@@ -8,8 +8,9 @@
 
 /* Without rules and groups. Sets verdict and score of every candidate: 0, or
  * ERR_NO_CAPACITY. */
-int placement_select(struct placement_candidate *candidates, size_t count,
-                     const struct placement_request *request, struct rng *rng,
-                     size_t *ret_index) MUST_USE;
+[[nodiscard]] int placement_select(struct placement_candidate *candidates,
+                                   size_t count,
+                                   const struct placement_request *request,
+                                   struct rng *rng, size_t *ret_index);
 
 #endif

@@ -33,15 +33,15 @@ void store_tick(struct node *node); /* notices that values find no capacity */
 
 /* The only function that deletes this member's replicas. What came after the
  * epoch `until` is spared. ERR_BUSY: try again later. */
-int states_delete(struct node *node, struct bytes key,
-                  enum deletion_reason reason, uint64_t until) MUST_USE;
+[[nodiscard]] int states_delete(struct node *node, struct bytes key,
+                                enum deletion_reason reason, uint64_t until);
 
 /* Deletes this member's replica of a state that the log entry `index` has
  * ended, with the promises: of its last epoch, and since version 3 of replica
  * sets. ERR_BUSY.
  */
-int states_forget(struct node *node, struct bytes key, uint64_t epoch,
-                  uint64_t index) MUST_USE;
+[[nodiscard]] int states_forget(struct node *node, struct bytes key,
+                                uint64_t epoch, uint64_t index);
 
 void deletion_open(struct node *node);
 void deletion_close(struct node *node);
@@ -50,16 +50,16 @@ void deletion_event(struct node *node, const struct command_event *event);
 bool deletion_delays_snapshot(struct node *node, uint64_t index);
 const char *deletion_reason_name(enum deletion_reason reason);
 
-int states_sandbox_replaced(struct node *node,
-                            const struct sandbox *was) MUST_USE;
+[[nodiscard]] int states_sandbox_replaced(struct node *node,
+                                          const struct sandbox *was);
 
 /* --- full.c --------------------------------------------------------------- */
 
 /* Tells the leader that this member has no capacity for states; whether
  * the leader was told so of a member. */
 void full_tick(struct node *node);
-int full_receive(struct node *node, struct link *link, struct bytes message,
-                 struct blob *shared) MUST_USE;
+[[nodiscard]] int full_receive(struct node *node, struct link *link,
+                               struct bytes message, struct blob *shared);
 bool full_is(const struct node *node, uint64_t member);
 
 /* --- sizes.c -------------------------------------------------------------- */
@@ -83,8 +83,9 @@ void sizes_close(struct node *node);
  * store is closed. */
 typedef void states_sizes_cb(struct node *node, void *arg,
                              const uint32_t *sizes);
-int states_find_sizes(struct node *node, struct bytes ids, size_t count,
-                      states_sizes_cb *done, void *arg) MUST_USE;
+[[nodiscard]] int states_find_sizes(struct node *node, struct bytes ids,
+                                    size_t count, states_sizes_cb *done,
+                                    void *arg);
 
 /* --- db_reads.c ----------------------------------------------------------- */
 
@@ -95,8 +96,8 @@ struct state_db;
  * After an error neither is called. */
 typedef void db_read_cb(struct state_db *db, void *arg);
 typedef void db_read_done_cb(struct node *node, void *arg);
-int db_reads_start(struct node *node, db_read_cb *read, db_read_done_cb *done,
-                   void *arg) MUST_USE;
+[[nodiscard]] int db_reads_start(struct node *node, db_read_cb *read,
+                                 db_read_done_cb *done, void *arg);
 void db_reads_close(struct node *node); /* waits for reads that are running */
 
 #endif

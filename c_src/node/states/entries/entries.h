@@ -17,15 +17,15 @@ const struct evicted_set *entry_holders(const struct node *node);
 uint64_t entry_lowest_epoch(const struct node *node);
 void holder_member_down(struct node *node, struct member *member);
 /* Takes a message of command/entry_message.h. ERR_MALFORMED. */
-int holder_receive(struct node *node, uint64_t from, struct bytes bytes,
-                   struct blob *blob) MUST_USE;
+[[nodiscard]] int holder_receive(struct node *node, uint64_t from,
+                                 struct bytes bytes, struct blob *blob);
 /* Sends a message to another member. It may get lost. */
 void holder_send(struct node *node, uint64_t to,
                  const struct entry_message *message);
 
 /* ERR_NO_QUORUM: there is no link; ERR_BUSY, ERR_NOMEM. */
-int entry_call_start(struct node *node, struct entry_call *call, uint64_t to,
-                     struct entry_message request) MUST_USE;
+[[nodiscard]] int entry_call_start(struct node *node, struct entry_call *call,
+                                   uint64_t to, struct entry_message request);
 /* The same for this member's store, for work that a later tick begins again
  * while the call is not under way. */
 void entry_call_try(struct node *node, struct entry_call *call,

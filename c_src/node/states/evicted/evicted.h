@@ -24,8 +24,8 @@ void evicted_cleanup_tick(struct node *node);
 /* --- suspects.c ----------------------------------------------------------- */
 
 /* `entry` is NULL if a majority has none. ERR_NOMEM. */
-int suspects_add(struct node *node, struct bytes id,
-                 const struct entry *entry) MUST_USE;
+[[nodiscard]] int suspects_add(struct node *node, struct bytes id,
+                               const struct entry *entry);
 /* Deals with the suspects once there are enough, or no more will come. Returns
  * whether that is under way; none may be added then. */
 bool suspects_tick(struct node *node, bool is_last);

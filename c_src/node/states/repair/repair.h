@@ -31,16 +31,16 @@ struct states_lag states_lag(const struct node *node,
                              const struct member *member);
 void lags_tell(struct node *node);
 void lags_member_up(struct node *node, struct member *member);
-int lags_receive(struct node *node, struct link *link, struct bytes message,
-                 struct blob *shared) MUST_USE;
+[[nodiscard]] int lags_receive(struct node *node, struct link *link,
+                               struct bytes message, struct blob *shared);
 
 /* --- damaged.c ------------------------------------------------------------ */
 
 /* Asks the leader to copy a state again. False: there is no leader. */
 bool damaged_tell(struct node *node, struct bytes id);
 void damaged_tick(struct node *node);
-int damaged_receive(struct node *node, struct link *link, struct bytes message,
-                    struct blob *shared) MUST_USE;
+[[nodiscard]] int damaged_receive(struct node *node, struct link *link,
+                                  struct bytes message, struct blob *shared);
 
 /* --- held_work.c ---------------------------------------------------------- */
 
@@ -91,9 +91,9 @@ bool replica_choice_next(const struct node *node, struct bytes key,
 
 /* Proposes a MOVE to the replicas in `command`, and carries it out. `is_back`:
  * they are those that the state has, after a failed move. */
-int state_moves_begin(struct node *node, struct bytes key,
-                      uint64_t created_epoch, bool is_back,
-                      struct command *command) MUST_USE;
+[[nodiscard]] int state_moves_begin(struct node *node, struct bytes key,
+                                    uint64_t created_epoch, bool is_back,
+                                    struct command *command);
 bool state_moves_include(const struct node *node, struct bytes key);
 /* Returns whether a leaver or an operator waits for the moves. */
 bool state_moves_are_hurried(const struct node *node);

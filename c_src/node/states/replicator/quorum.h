@@ -9,8 +9,8 @@
 
 /* Starts a read or a write of a request (`user` is its number), whose handler
  * has `stored`; errors as of state_start(). */
-int states_start(struct node *node,
-                 const struct state_request *request) MUST_USE;
+[[nodiscard]] int states_start(struct node *node,
+                               const struct state_request *request);
 
 /* A seal recovers the newest acknowledged state, and has the replicas refuse
  * older epochs; a move takes a state to other replicas. `user` of the request
@@ -25,8 +25,8 @@ struct states_task {
 void states_repair(struct node *node, struct bytes id);
 
 /* Takes the answer of a replica. ERR_MALFORMED, ERR_TRUNCATED, ERR_NOMEM. */
-int coordinator_receive(struct node *node, uint64_t from, struct bytes message,
-                        struct blob *blob) MUST_USE;
+[[nodiscard]] int coordinator_receive(struct node *node, uint64_t from,
+                                      struct bytes message, struct blob *blob);
 /* Passes a replica's refusal to the member whose operation it is. If that is
  * this member, it gets it in the next turn, like an answer of its store. */
 void coordinator_refuse(struct node *node, uint64_t to, struct bytes message);
@@ -134,8 +134,9 @@ void folding_close(struct node *node);
 
 /* Passes a request to the store. Errors as of
  * state_db_submit_shared(). */
-int replica_submit(struct node *node, uint64_t from, struct bytes head,
-                   struct bytes value, struct blob *blob) MUST_USE;
+[[nodiscard]] int replica_submit(struct node *node, uint64_t from,
+                                 struct bytes head, struct bytes value,
+                                 struct blob *blob);
 
 /* Returns whether a request of the member `from` is over and done with. A
  * replica forgets its promises when the sandbox is removed, but requests of an

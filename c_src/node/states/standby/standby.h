@@ -17,8 +17,8 @@ void transfer_turn(struct node *node);
 /* Takes an answer of this member's store. */
 void transfer_stored(struct node *node, struct bytes message);
 /* Takes a message of state/inventory.h from another member. ERR_MALFORMED. */
-int transfer_receive(struct node *node, uint64_t from,
-                     struct bytes message) MUST_USE;
+[[nodiscard]] int transfer_receive(struct node *node, uint64_t from,
+                                   struct bytes message);
 
 /* --- standby.c ------------------------------------------------------------ */
 
@@ -29,7 +29,7 @@ void standby_explain(const struct node *node, struct buf *why);
 /* --- takeover.c ----------------------------------------------------------- */
 
 void takeover_tick(struct node *node);
-int takeover_receive(struct node *node, struct link *link, struct bytes message,
-                     struct blob *shared) MUST_USE;
+[[nodiscard]] int takeover_receive(struct node *node, struct link *link,
+                                   struct bytes message, struct blob *shared);
 
 #endif

@@ -252,8 +252,8 @@ static void ask(struct node *node)
     if (buf_error(&message) != 0) {
         fail(transfer, ERR_NOMEM);
     } else if (is_own) {
-        (void)!state_db_list(node->states->db, TRANSFER_SENDER,
-                             buf_bytes(&message));
+        (void)state_db_list(node->states->db, TRANSFER_SENDER,
+                            buf_bytes(&message));
     } else {
         states_to_member(node,
                          &(struct state_send){.to = transfer->job.source,

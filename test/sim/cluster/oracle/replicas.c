@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Reads the states from the disks, since a member's report may be wrong. Only
  * what is flushed counts: it is copied, and opened as after a power cut. */
+#include "base/attr.h"
 #include "base/ensure.h"
 #include "node/consensus/consensus.h"
 #include "registry/evicted.h"

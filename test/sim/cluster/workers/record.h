@@ -4,6 +4,7 @@
 #ifndef QUORATE_TEST_SIM_CLUSTER_WORKERS_RECORD_H
 #define QUORATE_TEST_SIM_CLUSTER_WORKERS_RECORD_H
 
+#include "base/attr.h"
 #include "sim/cluster/workers/lease.h"
 #include "sim/cluster/workers/table.h"
 

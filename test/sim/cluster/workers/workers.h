@@ -13,6 +13,7 @@
 #ifndef QUORATE_TEST_SIM_CLUSTER_WORKERS_WORKERS_H
 #define QUORATE_TEST_SIM_CLUSTER_WORKERS_WORKERS_H
 
+#include "base/attr.h"
 #include "sim/cluster/oracle/oracle.h"
 #include "sim/cluster/values.h"
 #include "sim/cluster/workers/lease.h"

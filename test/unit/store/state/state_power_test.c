@@ -267,8 +267,8 @@ static void work_until_the_power_fails(struct fixture *fixture, uint64_t seed)
     for (;;) {
         run_batch(fixture);
         if (fixture->is_paced && state_writer_is_paced(&fixture->writer)) {
-            (void)!state_writer_pace(&fixture->writer,
-                                     rng_below(&fixture->rng, STATE_PACED_MS));
+            (void)state_writer_pace(&fixture->writer,
+                                    rng_below(&fixture->rng, STATE_PACED_MS));
         }
         if (rng_below(&fixture->rng, fixture->is_paced ? 6 : 3) == 0) {
             assert_ok(state_writer_settle(&fixture->writer));
