@@ -56,7 +56,7 @@ LTO ?= yes
 MODE ?= $(if $(filter 1,$(SAN)),san,plain)
 B := $(BUILD)/$(MODE)
 ifeq ($(origin CC),default)
-CC := $(if $(filter fuzz,$(MODE)),clang,$(firstword \
+CC := $(if $(filter fuzz,$(MODE)),clang-22,$(firstword \
     $(notdir $(shell command -v gcc cc)) gcc))
 endif
 IS_CLANG := $(findstring clang,$(shell $(CC) --version 2>/dev/null))
@@ -84,10 +84,8 @@ MAIN_OBJECT := $B/c_src/cli/main.o
 # --- How to compile ----------------------------------------------------------
 
 # Without the second flag, GCC leaves the bytes of a union that an initializer doesn't name as they
-# were. The compilers that lack it clear them anyway. `deps-build` may install the compiler first.
-C23 := -std=c23 -fzero-init-padding-bits=all
-STANDARD = $(eval STANDARD := $$(shell $(CC) $(C23) -fsyntax-only -xc /dev/null 2>/dev/null && \
-    echo $(C23) || echo -std=c2x -include base/before_c23.h))$(STANDARD)
+# were. clang clears them anyway.
+STANDARD := -std=c23 $(if $(IS_CLANG),,-fzero-init-padding-bits=all)
 WARNINGS := -Wall -Wextra -Wpedantic -Wshadow -Wconversion -Wsign-conversion \
     -Wstrict-prototypes -Wmissing-prototypes -Wold-style-definition \
     -Wpointer-arith -Wcast-align -Wcast-qual -Wformat=2 -Wundef -Wvla \
@@ -200,13 +198,6 @@ $(LLHTTP_ARCHIVE): $B/flags | deps-build
 	    done; \
 	    rm -f $@; $(AR) rcs $@ $(@D)/llhttp/{api,http,llhttp}.o; \
 	else echo 'INPUT(-lllhttp)' >$@; fi
-# Optional libraries (c_src/io/library.h): the files that ask for one are compiled
-# again when its header comes or goes.
-OPTIONAL_HEADERS := curl/curl.h zstd.h
-$B/optional: FORCE | deps-build
-	$(call remember,"$$(printf '\043if __has_include(<%s>)\n1\n\043else\n0\n\043endif\n' \
-	    $(OPTIONAL_HEADERS) | $(CC) $(CPPFLAGS) -E -P -xc -)")
-$(call objects,$(shell grep -rl --include='*.c' HAS_LIB c_src)): $B/optional
 $B/link: FORCE $(LLHTTP_ARCHIVE)
 	$(call remember,'$(CC) $(LDFLAGS) $(LDLIBS) $(value WHOLE_$(MODE)) $(LTO)' $(SOURCES))
 
@@ -234,21 +225,19 @@ $B/commit: FORCE
 $B/c_src/base/version.o: erl/quorate.app.src $B/commit
 $B/c_src/base/version.o: private DEFINES = -DQUORATE_RELEASE='"$(VERSION)"' \
     -DQUORATE_COMMIT="\"$$(cat $B/commit)\"" -DQUORATE_EI='"$(EI_VERSION)"'
-# The files of the dashboard are part of the program, as arrays of bytes: without
-# indentation and lines of comments, but with the same line numbers.
+# The files of the dashboard are part of the program. ccache doesn't notice changes of embedded files.
 $B/www.list: FORCE
 	$(call remember,$(WWW_FILES))
 $B/www.c: $(WWW_FILES) $B/www.list
 	$(Q){ echo '#include "http/site.h"'; \
 	    echo 'const struct http_file dashboard_files[] = {'; \
 	    for file in $(WWW_FILES); do \
-	        sed -e 's/^ *//' -e '1!s,^//.*,,' "$$file" >$@.file; \
-	        echo "{\"/$${file##*/}\", (const uint8_t[]){"; \
-	        od -An -v -tu1 $@.file | sed 's/[0-9][0-9]*/&,/g'; \
-	        echo "}, $$(wc -c <$@.file)},"; \
-	    done; echo '{0}};'; } >$@; rm $@.file
+	        printf '{"/%s", (const uint8_t[]){\n#embed <%s>\n}, %s},\n' \
+	            "$${file##*/}" "$$file" "$$(wc -c <"$$file")"; \
+	    done; echo '{0}};'; } >$@
+$B/www.o: private override CC_LAUNCHER :=
 $B/www.o: $B/www.c c_src/http/site.h $B/flags | deps-build
-	$(call compile)
+	$(call compile,--embed-dir=.)
 $B/libquorate_core.a: $(CORE_OBJECTS) $B/link
 	$(archive)
 # For programs that need a file or two of it.
@@ -266,8 +255,8 @@ priv/quorate: $B/quorate FORCE
 # The keeper of isolated sandboxes is left out without libseccomp 2.5 on a 64-bit system. Its
 # header may have been installed just now, so another make builds it.
 can_build_keeper = printf '\043include <seccomp.h>\n%s\n' \
-    '_Static_assert(SCMP_ACT_NOTIFY && sizeof(long) == 8, "");' | \
-    $(CC) $(CPPFLAGS) $(EXTRA_CFLAGS) -fsyntax-only -xc - 2>/dev/null
+    'static_assert(SCMP_ACT_NOTIFY && sizeof(long) == 8);' | \
+    $(CC) $(CPPFLAGS) $(STANDARD) $(EXTRA_CFLAGS) -fsyntax-only -xc - 2>/dev/null
 .PHONY: keeper
 keeper: $B/flags | deps-build
 	$(Q)if $(can_build_keeper); then $(MAKE) DEPS=no priv/quorate-keeper; fi
@@ -323,7 +312,7 @@ dist: deps-dist
 
 # With the flags of the plain build, also for the tests.
 compile_commands.json: FORCE
-	$(Q)find c_src test -name '*.c' | sort | awk -v flags='$(CPPFLAGS) -Itest -std=c2x -include base/before_c23.h' '{ \
+	$(Q)find c_src test -name '*.c' | sort | awk -v flags='$(CPPFLAGS) -Itest -std=c23' '{ \
 	    printf "%s{\"directory\": \"$(CURDIR)\", \"file\": \"%s\", ", NR == 1 ? "[" : ",\n", $$0; \
 	    printf "\"command\": \"$(CC) %s -c %s\"}", flags, $$0 } END { print "]" }' >$@
 

@@ -74,14 +74,20 @@ missing() {
     comm -23 <(packages) <(sort -u <<<"$installed")
 }
 
+# No package brings the compiler.
+finish() {
+    [ "$purposes" != build ] || exec "$here/../packaging/needs.sh"
+    exit 0
+}
+
 list=$(missing | tr '\n' ' ')
-[ -n "$list" ] || exit 0
+[ -n "$list" ] || finish
 
 # Two targets of one make may both come here: the second waits, looks again.
 exec 9<"$0"
 flock 9
 list=$(missing | tr '\n' ' ')
-[ -n "$list" ] || exit 0
+[ -n "$list" ] || finish
 
 if [ "$(id -u)" = 0 ]; then
     as_root=()
@@ -110,3 +116,4 @@ if [ -n "$list" ]; then
     echo "deps: still missing after the installation: $list" >&2
     exit 69
 fi
+finish

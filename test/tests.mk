@@ -349,20 +349,14 @@ test-changed: $(TESTED)
 # The second half of test-changed.
 test-races: $(TESTED)
 	$(Q)$(runner:run=races) $(BASE)
-# The checks depend on the compiler's warnings, sanitizers and analyzer. The tools of the docs, the
-# soak and the benchmarks are C23.
-.PHONY: gcc-16
-gcc-16: | deps-build
-	$(Q)[ "$$(echo __GNUC__ | $(CC) -E -P -)" -ge 16 ] || { \
-	    echo "quorate: this target needs GCC 16 or later; .ci/gcc.sh installs it" >&2; exit 69; }
-check: gcc-16 deps-check all erl
+check: deps-check all erl
 	$(Q)$(runner) $@ check
 .PHONY: check-release models
 # What has passed counts until a file changes, unless KEEP_PASSED=1.
 sources_sum = $(shell git ls-files -z --cached --others --exclude-standard ':!test/runner/times' | \
     LC_ALL=C sort -z | xargs -0 cat 2>/dev/null | cksum | tr ' ' -)
 # Several jobs link against this archive, and must not build it at the same time.
-check-release: gcc-16 $(TESTED) $B/libquorate_shell.a
+check-release: $(TESTED) $B/libquorate_shell.a
 	$(Q)test/runner/seeded '_build/check-release/$(sources_sum)' \
 	    env QUORATE_REQUIRE_NETNS=1 QUORATE_REQUIRE_OTP27=1 TIMES=$(or $(TIMES),write) \
 	    MUTATIONS=$(or $(MUTATIONS),changed) $(runner) $@ medium long check release
@@ -382,7 +376,7 @@ demo-restore: all erl
 .PHONY: demo-release
 demo-release: all erl
 	$(Q)QUORATE_EBIN='$(CURDIR)/$(EBIN)' test/manual/demo/story quorate_deploy
-soak: gcc-16 all erl deps-suites
+soak: all erl deps-suites
 	$(Q)$(if $(filter command line environment,$(origin SECS)),SECS='$(SECS)') \
 	    $(if $(MESSAGES),MESSAGES='$(MESSAGES)') \
 	    QUORATE_EBIN='$(CURDIR)/$(EBIN)' test/chaos/soak/run
@@ -411,7 +405,7 @@ chaos: all erl deps-chaos $(CHAOS_PROGRAMS)
 	    $(if $(SEED),SEED='$(SEED)') OPTIONAL='$(OPTIONAL)' QUORATE_EBIN='$(CURDIR)/$(EBIN)' \
 	    QUORATE_CHAOS_PROGRAMS='$(CURDIR)/$B/chaos' test/chaos/run
 endif
-bench: gcc-16 deps-bench $(TESTED) bench-programs
+bench: deps-bench $(TESTED) bench-programs
 	$(Q)QUORATE_EBIN='$(CURDIR)/$(EBIN)' \
 	    QUORATE_BENCH_PROGRAMS='$(CURDIR)/$B/bench' test/bench/run
 
@@ -429,7 +423,7 @@ packages-test: all erl deps-packaging
 	$(Q)test/packages/run all
 
 .PHONY: docs
-docs: gcc-16
+docs: deps-build
 	$(Q)CC='$(CC)' test/check/tables.sh write
 
 # test/erl/interop/README.md says what its suite sees; a run that sees something else fails.

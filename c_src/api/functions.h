@@ -27,7 +27,7 @@ enum api_route {
     API_STATE,  /* by this member, which asks the replicas */
 };
 
-enum api_argument {
+enum api_argument : uint8_t {
     API_ARG_NONE, /* the end of the list */
     API_ARG_ID,
     API_ARG_SPEC,
@@ -112,8 +112,8 @@ struct api_function {
     enum api_type type;
     enum api_route route;
     enum security_right right;
-    uint8_t arguments[API_ARITY_MAX]; /* enum api_argument */
-    uint64_t options;                 /* API_OPTION_..., or-ed */
+    enum api_argument arguments[API_ARITY_MAX];
+    uint64_t options; /* API_OPTION_..., or-ed */
 };
 
 /* Returns the cluster version since which every member knows this type. Before,

@@ -1,25 +1,22 @@
-/* SPDX-License-Identifier: Apache-2.0
- * These functions are part of the stable interface of libzstd.so.1, and take no
- * structures. They are declared here, so that a program that was built without
- * the library's headers can make backups, too. */
+/* SPDX-License-Identifier: Apache-2.0 */
 #include "backup/compression.h"
 
 #include "base/err.h"
 #include "io/library.h"
 
+#include <zstd.h>
+
 enum { LEVEL = 1 };
 
 static struct {
-    void *(*create_compressor)(void);
-    void *(*create_decompressor)(void);
-    size_t (*free_compressor)(void *context);
-    size_t (*free_decompressor)(void *context);
-    size_t (*bound)(size_t size);
-    size_t (*compress)(void *context, void *to, size_t capacity,
-                       const void *from, size_t size, int level);
-    size_t (*decompress)(void *context, void *to, size_t capacity,
-                         const void *from, size_t size);
-    unsigned (*is_error)(size_t result);
+    typeof(ZSTD_createCCtx) *create_compressor;
+    typeof(ZSTD_createDCtx) *create_decompressor;
+    typeof(ZSTD_freeCCtx) *free_compressor;
+    typeof(ZSTD_freeDCtx) *free_decompressor;
+    typeof(ZSTD_compressBound) *bound;
+    typeof(ZSTD_compressCCtx) *compress;
+    typeof(ZSTD_decompressDCtx) *decompress;
+    typeof(ZSTD_isError) *is_error;
 } zstd;
 
 static const struct library_function functions[] = {

@@ -9,8 +9,6 @@
 
 #include <poll.h>
 
-#if HAS_LIBCURL
-
 enum {
     FEW_ATTEMPTS = 5,
     PAUSE_FIRST_MS = 200, /* doubles */
@@ -415,5 +413,3 @@ void s3_client_close(struct s3_client *s3)
     buf_close(&s3->problem);
     explicit_bzero(&s3->config, sizeof(s3->config));
 }
-
-#endif

@@ -8,8 +8,6 @@
 #include "backup/s3.h"
 #include "outbound/libcurl.h"
 
-#if HAS_LIBCURL
-
 struct s3_client {
     struct s3_config config;
     CURL *easy;
@@ -40,7 +38,5 @@ struct s3_exchange {
 void s3_client_close(struct s3_client *s3);
 
 [[nodiscard]] int s3_client_perform(struct s3_exchange *exchange);
-
-#endif
 
 #endif

@@ -7,8 +7,6 @@
 
 #include <stdio.h>
 
-#if HAS_LIBCURL
-
 enum {
     TEXT_SIZE_MAX = 64 * 1024,
     PAGE_SIZE_MAX = 16 * 1024 * 1024,
@@ -168,16 +166,3 @@ int storage_open_s3(const char *location, uint32_t timeout_ms,
     *ret_storage = &s3->storage;
     return 0;
 }
-
-#else
-
-int storage_open_s3(const char *location, uint32_t timeout_ms,
-                    struct buf *error, struct storage **ret_storage)
-{
-    (void)location;
-    (void)timeout_ms;
-    (void)ret_storage;
-    return libcurl_load(error);
-}
-
-#endif

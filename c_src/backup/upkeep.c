@@ -33,7 +33,7 @@ static bool is_summary(const struct listed_object *object,
 
 /* --- Verifying ------------------------------------------------------------ */
 
-enum verdict {
+enum verdict : uint8_t {
     OBJECT_UNREAD,
     OBJECT_BEGUN, /* a pack that further parts of this backup may use */
     OBJECT_INTACT,
@@ -43,7 +43,7 @@ enum verdict {
 struct verifier {
     struct repository *repository;
     struct verification *results;
-    uint8_t *verdicts; /* enum verdict, for each object of `backups` */
+    enum verdict *verdicts; /* for each object of `backups` */
     uint64_t total_size;
 };
 

@@ -4,6 +4,7 @@
 #define QUORATE_BASE_NUMBERS_H
 
 #include <endian.h>
+#include <stdckdint.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <string.h>
@@ -16,6 +17,12 @@ static inline uint64_t u64_min(uint64_t a, uint64_t b)
 static inline uint64_t u64_max(uint64_t a, uint64_t b)
 {
     return a > b ? a : b;
+}
+
+/* Appends a decimal digit. false: the number no longer fits. */
+[[nodiscard]] static inline bool u64_add_digit(uint64_t *number, uint64_t digit)
+{
+    return !ckd_mul(number, *number, 10) && !ckd_add(number, *number, digit);
 }
 
 /* Returns a - b, or 0 if b is greater. */

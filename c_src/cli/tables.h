@@ -13,7 +13,7 @@
 enum cli_option_id { CLI_OPTIONS(CLI_CONSTANT) CLI_OPTION_COUNT };
 
 /* Whether a command takes an option. */
-enum cli_need {
+enum cli_need : uint8_t {
     CLI_REFUSED,
     CLI_TAKEN,
     CLI_NEEDED /* required */
@@ -28,7 +28,7 @@ struct cli_command {
     const char *operand; /* words after it, for the help; NULL: none */
     size_t operands_max;
     const char *help;
-    uint8_t needs[CLI_OPTION_COUNT]; /* enum cli_need */
+    enum cli_need needs[CLI_OPTION_COUNT];
 };
 
 /* Returns the row of a command. */

@@ -4,6 +4,7 @@
 #include "cluster/descriptor.h"
 
 #include "base/err.h"
+#include "base/numbers.h"
 
 #include <inttypes.h>
 #include <string.h>
@@ -122,10 +123,9 @@ static bool read_index(struct bytes text, uint64_t *ret_index)
     for (size_t i = 0; i < text.size; i++) {
         uint64_t digit = (uint64_t)text.data[i] - '0';
 
-        if (digit > 9 || index > (INT64_MAX - digit) / 10) {
+        if (digit > 9 || !u64_add_digit(&index, digit) || index > INT64_MAX) {
             return false;
         }
-        index = index * 10 + digit;
     }
     *ret_index = index;
     return text.size > 0 && (text.data[0] != '0' || text.size == 1);

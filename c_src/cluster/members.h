@@ -113,7 +113,7 @@ struct members {
     bool is_calm; /* replicas may move to repair their spread */
 };
 
-enum partition_verdict {
+enum partition_verdict : uint32_t {
     PARTITION_NONE,  /* all expected ones are reachable */
     PARTITION_MINOR, /* fewer than half are missing */
     PARTITION_MAJOR

@@ -4,8 +4,14 @@
 #define QUORATE_COMMAND_COMMAND_SUBJECTS_H
 
 #include "base/bytes.h"
+#include "registry/backups.h"
+#include "registry/config_store.h"
+#include "registry/conflict_copies.h"
+#include "registry/database.h"
+#include "registry/evicted.h"
 #include "registry/registry.h"
 #include "registry/release_limits.h"
+#include "registry/takeover.h"
 
 #include <stdint.h>
 
@@ -20,12 +26,12 @@ struct command_agent {
     struct resources capacity;
     uint32_t sandboxes_max;
     struct bytes process; /* see struct worker */
-    uint8_t serves;       /* enum worker_serves */
+    enum worker_serves serves;
 };
 
 /* CORDON LABEL */
 struct command_standing {
-    uint8_t value;        /* enum worker_standing */
+    enum worker_standing value;
     uint64_t since;       /* applies only if set by this entry; 0: always */
     uint64_t drain_until; /* Unix time, seconds */
     struct bytes labels;  /* raw map */
@@ -75,7 +81,7 @@ struct command_copy {
     uint64_t size;        /* of the state, bytes */
     struct bytes about;   /* raw term */
     struct bytes outcome; /* raw term */
-    uint8_t how;          /* enum copy_restore */
+    enum copy_restore how;
 };
 
 /* MOVE MOVED: the replica set of a state. */
@@ -88,7 +94,7 @@ struct command_replica_set {
 struct command_takeover {
     uint64_t from;
     uint64_t to;
-    uint8_t step; /* enum takeover_step */
+    enum takeover_step step;
 };
 
 enum { COMMAND_ITEMS_SIZE_MAX = 96 * 1024 };
@@ -130,7 +136,7 @@ struct command_eviction {
     struct bytes items; /* see command_evict.c; LOAD: an entry */
     uint64_t set;
     uint32_t bucket;
-    uint8_t store; /* enum entry_store */
+    enum entry_store store;
     uint8_t step;
 };
 
@@ -192,7 +198,7 @@ struct command_config {
     uint64_t expected;  /* the present revision, or COMMAND_ANY_REVISION */
     uint64_t time_ms;   /* Unix time */
     struct bytes items; /* registry/config_items.h */
-    uint8_t action;     /* enum config_action */
+    enum config_action action;
 };
 
 /* BACKUP_NOTE BACKUP_STOP IMPORT_BEGIN IMPORT IMPORTED IMPORT_END ADOPT
@@ -209,11 +215,11 @@ struct command_backup {
     struct bytes name;      /* of a backup */
     struct bytes ancestors; /* ids of clusters, 64 bits each */
     struct bytes record;    /* backup_record.h; or registry/enforced.h */
-    uint8_t job;            /* enum backups_job */
+    enum backups_job job;
     uint8_t has_failed;
 };
 
-enum database_action {
+enum database_action : uint8_t {
     DATABASE_BIND, /* to this server; the first time also to a key */
     DATABASE_NOTE,
     DATABASE_SUSPECT,
@@ -235,8 +241,8 @@ struct command_database {
     uint32_t timeline;
     uint8_t is_synchronous;
     uint8_t was_released; /* SUCCEED */
-    uint8_t rule;         /* enum lease_rule */
-    uint8_t action;       /* enum database_action */
+    enum lease_rule rule;
+    enum database_action action;
 };
 
 /* OFFER DEPLOY DEPLOY_STEP DEPLOY_IMPORT */
@@ -250,7 +256,7 @@ struct command_deployment {
     uint64_t writes;
     uint64_t run; /* see struct backups */
     uint32_t share;
-    uint8_t step; /* enum deployment_step */
+    enum deployment_step step;
     uint8_t is_automatic;
 };
 

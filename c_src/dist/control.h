@@ -21,7 +21,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-enum control_op {
+enum control_op : uint8_t {
     CONTROL_LINK = 1,
     CONTROL_SEND = 2,
     CONTROL_EXIT = 3,

@@ -4,6 +4,7 @@
 #define QUORATE_DIST_CONTROL_FORM_H
 
 #include "base/bytes.h"
+#include "dist/control.h"
 
 #include <stdint.h>
 
@@ -14,7 +15,7 @@ enum {
     CONTROL_HEAD_MAX = 8,
 };
 
-enum field {
+enum field : uint8_t {
     FIELD_END,
     FIELD_SKIP,  /* unused places: any term */
     FIELD_TOKEN, /* of seq_trace: any term */
@@ -34,12 +35,12 @@ enum field {
     FIELD_OPTIONS,
 };
 
-enum payload { PAYLOAD_NONE, PAYLOAD_TERM, PAYLOAD_REASON };
+enum payload : uint8_t { PAYLOAD_NONE, PAYLOAD_TERM, PAYLOAD_REASON };
 
 struct control_form {
-    uint8_t op;      /* the plain operation, enum control_op; 0: unknown */
-    uint8_t payload; /* enum payload */
-    uint8_t fields[CONTROL_FIELDS_MAX]; /* enum field */
+    enum control_op op; /* the plain operation; 0: unknown */
+    enum payload payload;
+    enum field fields[CONTROL_FIELDS_MAX];
     uint64_t flag;     /* distribution flag that the operation needs */
     bool has_any_term; /* one of the fields is a reason or a token */
 };

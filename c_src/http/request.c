@@ -3,6 +3,7 @@
 
 #include "base/ascii.h"
 #include "base/ensure.h"
+#include "base/numbers.h"
 
 #include <string.h>
 
@@ -316,10 +317,9 @@ bool http_request_number(const struct http_request *request, const char *name,
     for (size_t i = 0; i < digits.size; i++) {
         uint64_t digit = (uint64_t)digits.data[i] - '0';
 
-        if (digit > 9 || value > (UINT64_MAX - digit) / 10) {
+        if (digit > 9 || !u64_add_digit(&value, digit)) {
             return false;
         }
-        value = value * 10 + digit;
     }
     if (value < min || value > max) {
         return false;

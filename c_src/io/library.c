@@ -58,13 +58,6 @@ int library_load(struct library *library, struct buf *error)
     char reason[LIBRARY_REASON_SIZE_MAX] = "";
     bool is_loaded;
 
-    if (library->functions == NULL) {
-        buf_printf(error,
-                   "this program was compiled without %s; install the package "
-                   "%s and compile it again",
-                   library->name, library->headers_package);
-        return ERR_UNSUPPORTED;
-    }
     ensure(pthread_mutex_lock(&loading) == 0);
     if (!library->is_loaded) {
         library->is_loaded = load(library, reason);

@@ -1,11 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Optional shared libraries. The program is not linked with them: each is
+ * Shared libraries that the program is not linked with. Each of them is
  * loaded at its first use, so that members and commands that don't need it
- * start without it and without the libraries that it needs in turn.
- *
- * A library has a header like outbound/libcurl.h, which defines HAS_LIBNAME by
- * whether the library's headers are installed. The Makefile compiles the files
- * that mention that macro again when the headers come or go. */
+ * start without it and without the libraries that it needs in turn. */
 #ifndef QUORATE_IO_LIBRARY_H
 #define QUORATE_IO_LIBRARY_H
 
@@ -21,12 +17,10 @@ struct library_function {
 };
 
 struct library {
-    const char *name;            /* "libcurl" */
-    const char *package;         /* Debian's package of the library */
-    const char *headers_package; /* and of its headers */
+    const char *name;    /* "libcurl" */
+    const char *package; /* Debian's package of the library */
     /* Sonames, tried in this order. */
     const char *files[LIBRARY_FILES_MAX];
-    /* NULL: the program was compiled without the headers. */
     const struct library_function *functions;
     /* Called once after loading; may be NULL. Returns whether it succeeded. */
     bool (*init)(void);

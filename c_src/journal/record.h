@@ -84,13 +84,13 @@ enum journal_type {
     JOURNAL_LIVE = 70,     /* running since an earlier file */
 };
 
-enum journal_mode {
+enum journal_mode : uint8_t {
     JOURNAL_NO_MODE, /* unknown: version 1 */
     JOURNAL_STRONG,
     JOURNAL_AVAILABLE, /* may outlive the lease of its worker */
 };
 
-enum journal_role { JOURNAL_MEMBER = 1, JOURNAL_WORKER = 2 };
+enum journal_role : uint8_t { JOURNAL_MEMBER = 1, JOURNAL_WORKER = 2 };
 
 /* The causes for the end of a lease, a sandbox or a process, and of a gap. */
 enum journal_cause {

@@ -2,6 +2,7 @@
 #include "json/json_read.h"
 
 #include "base/err.h"
+#include "base/numbers.h"
 #include "etf/build.h"
 
 #include <math.h>
@@ -113,10 +114,9 @@ static bool put_integer(struct buf *term, const char *text)
     for (const char *at = text + is_negative; *at != '\0'; at++) {
         uint64_t digit = (uint64_t)(*at - '0');
 
-        if (magnitude > (UINT64_MAX - digit) / 10) {
+        if (!u64_add_digit(&magnitude, digit)) {
             return false;
         }
-        magnitude = magnitude * 10 + digit;
     }
     if (!is_negative) {
         etf_put_u64(term, magnitude);

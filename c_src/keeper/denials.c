@@ -7,6 +7,7 @@
 #include <fcntl.h>
 #include <limits.h>
 #include <seccomp.h>
+#include <stdckdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -82,7 +83,9 @@ struct question {
 
 static void add_to(uint32_t *sum, uint32_t count)
 {
-    *sum = count > UINT32_MAX - *sum ? UINT32_MAX : *sum + count;
+    if (ckd_add(sum, *sum, count)) {
+        *sum = UINT32_MAX;
+    }
 }
 
 void denials_count(struct denials *denials, enum violation kind,

@@ -8,8 +8,6 @@
 #include <stdio.h>
 #include <strings.h>
 
-#if HAS_LIBCURL
-
 struct libcurl libcurl;
 
 static const struct library_function functions[] = {
@@ -94,19 +92,14 @@ int libcurl_set_url(CURL *easy, const char *url, struct buf *error)
     return 0;
 }
 
-#endif
-
 int libcurl_load(struct buf *error)
 {
     static struct library library = {
         .name = "libcurl",
         .package = "libcurl4",
-        .headers_package = "libcurl4-openssl-dev",
         .files = {"libcurl.so.4", "libcurl-gnutls.so.4"},
-#if HAS_LIBCURL
         .functions = functions,
         .init = init,
-#endif
     };
 
     return library_load(&library, error);

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
- * libcurl, which is optional (io/library.h). After libcurl_load() has
- * succeeded, curl_NAME() is called as libcurl.NAME(). Code that does so is
- * inside `#if HAS_LIBCURL`.
+ * libcurl, which is loaded on demand (io/library.h). After libcurl_load() has
+ * succeeded, curl_NAME() is called as libcurl.NAME().
  *
  * libcurl's macros don't check the values of options through these pointers:
  * pass a long as 1L, and a size as curl_off_t. */
@@ -10,22 +9,11 @@
 
 #include "base/buf.h"
 
-#define HAS_LIBCURL 0
-#if defined(__has_include) && !defined(QUORATE_WITHOUT_LIBCURL)
-#if __has_include(<curl/curl.h>)
 #include <curl/curl.h>
-#if LIBCURL_VERSION_NUM >= 0x074400 /* 7.68 has curl_multi_wakeup() */
-#undef HAS_LIBCURL
-#define HAS_LIBCURL 1
-#endif
-#endif
-#endif
 
 /* Loads and initializes libcurl, once. 0; or ERR_UNSUPPORTED, and `error` gets
  * a sentence with the package to install. */
 [[nodiscard]] int libcurl_load(struct buf *error);
-
-#if HAS_LIBCURL
 
 #define LIBCURL_FUNCTIONS(X) \
     X(global_init)           \
@@ -72,5 +60,4 @@ extern struct libcurl libcurl;
 [[nodiscard]] int libcurl_set_url(CURL *easy, const char *url,
                                   struct buf *error);
 
-#endif
 #endif

@@ -12,14 +12,12 @@
 
 #include <stdio.h>
 
-#if HAS_LIBCURL
-
 enum { IDLE_MS = 60000, HEADER_SIZE_MAX = 256, ANSWER_SIZE_MAX = 64 * 1024 };
 
 struct request {
     struct list link;
     size_t size;
-    uint8_t body[];
+    uint8_t body[] __attribute__((counted_by(size)));
 };
 
 struct sender {
@@ -464,9 +462,11 @@ int sender_send(struct sender *sender, struct bytes body)
     int rv = ERR_NOMEM;
 
     if (request != NULL) {
-        uint8_t *room = request->body;
+        uint8_t *room;
 
-        request->size = bytes_copy_to(&room, body).size;
+        request->size = body.size;
+        room = request->body;
+        (void)bytes_copy_to(&room, body);
         rv = 0;
     }
     lock();
@@ -511,5 +511,3 @@ void sender_flush(const struct sender *sender, uint32_t wait_ms)
         sender_get_state(sender, &state);
     }
 }
-
-#endif

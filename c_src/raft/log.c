@@ -15,7 +15,7 @@ struct log_chunk {
     size_t dropped;          /* bytes of removed entries */
     size_t used;             /* bytes in use, including `dropped` */
     size_t size;             /* capacity in bytes */
-    uint8_t data[];
+    uint8_t data[] __attribute__((counted_by(size)));
 };
 
 void log_init(struct log *log)

@@ -21,9 +21,9 @@
 struct log_chunk;
 
 struct log_slot {
-    uint64_t term;       /* never less than in the previous slot */
-    uint32_t size;       /* bytes of data */
-    uint32_t type;       /* enum raft_entry_type */
+    uint64_t term; /* never less than in the previous slot */
+    uint32_t size; /* bytes of data */
+    enum raft_entry_type type;
     const uint8_t *data; /* in a chunk; NULL if size is 0 */
 };
 

@@ -69,7 +69,7 @@ struct raft_snapshot {
     struct membership membership; /* the one after that entry */
 };
 
-enum raft_entry_type {
+enum raft_entry_type : uint32_t {
     RAFT_ENTRY_NOOP = 0,    /* begins a leader's term; without data */
     RAFT_ENTRY_COMMAND = 1, /* opaque to the core */
     RAFT_ENTRY_CONFIG = 2   /* a membership: consensus/membership.h */

@@ -27,7 +27,7 @@ enum backups_phase {
     BACKUPS_RESTORING, /* no sandbox is created or placed */
 };
 
-enum backups_job { BACKUPS_CREATE, BACKUPS_DRILL, BACKUPS_JOBS };
+enum backups_job : uint8_t { BACKUPS_CREATE, BACKUPS_DRILL, BACKUPS_JOBS };
 
 /* The outcomes of backups, or of drills. Times are Unix times; 0: never. */
 struct backups_result {

@@ -12,7 +12,7 @@ enum {
 };
 
 /* The numbers are in the log. */
-enum config_action {
+enum config_action : uint8_t {
     CONFIG_SET = 1,     /* the items are a patch */
     CONFIG_REVERT = 2,  /* they replace the table */
     CONFIG_MERGE = 3,   /* they are added where the table has no value */

@@ -28,7 +28,7 @@ enum {
 /* Bytes of all states of duplicates. */
 #define REGISTRY_COPIES_SIZE_MAX (UINT64_C(1) << 30)
 
-enum copy_restore {
+enum copy_restore : uint8_t {
     COPY_TAKE = 1,    /* the sandbox restarts with the copy */
     COPY_RESOLVE = 2, /* the sandbox's callback chooses the state */
 };

@@ -20,7 +20,7 @@
 enum state_store { STORE_ANY, STORE_MEMBERS, STORE_POSTGRES };
 
 /* Whether leases depend on the beat in the database (`postgres_failover`). */
-enum lease_rule {
+enum lease_rule : uint8_t {
     LEASE_RULE_OFF,
     LEASE_RULE_ON,
     LEASE_RULE_RELEASED, /* no worker has a lease, and none gets a lease */

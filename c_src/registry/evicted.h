@@ -21,7 +21,7 @@ enum {
 };
 
 /* An entry is in the store that has its state. */
-enum entry_store { ENTRIES_MEMBERS, ENTRIES_DATABASE, ENTRY_STORES };
+enum entry_store : uint8_t { ENTRIES_MEMBERS, ENTRIES_DATABASE, ENTRY_STORES };
 
 enum bucket_condition {
     BUCKET_SOUND,
@@ -86,7 +86,7 @@ struct removal {
 
 enum { KEPT_SEARCHES_MAX = 16 }; /* members */
 
-enum bucket_loss {
+enum bucket_loss : uint8_t {
     LOSS_NONE,
     LOSS_ACCEPTED, /* the bucket stays lost until it is cleared */
     LOSS_CLEARED,
@@ -106,7 +106,7 @@ struct kept_states {
     uint64_t cleared;  /* ... and such a bucket last cleared */
     struct kept_search searches[KEPT_SEARCHES_MAX];
     uint8_t search_count;
-    uint8_t losses[EVICTED_BUCKETS]; /* enum bucket_loss, on the members */
+    enum bucket_loss losses[EVICTED_BUCKETS]; /* on the members */
 };
 
 struct evicted {

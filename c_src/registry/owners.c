@@ -5,6 +5,8 @@
 #include "registry/groups.h"
 #include "registry/releases.h"
 
+#include <stdckdint.h>
+
 void registry_worker_changed(struct registry *registry, struct worker *worker)
 {
     if (list_is_empty(&worker->changed_link)) {
@@ -22,10 +24,10 @@ struct worker *registry_take_changed(struct registry *registry)
 
 static void add(struct resources *sum, const struct resources *need)
 {
-    ensure(need->cpu <= UINT32_MAX - sum->cpu);
-    ensure(need->memory <= UINT32_MAX - sum->memory);
-    sum->cpu += need->cpu;
-    sum->memory += need->memory;
+    bool overflows = ckd_add(&sum->cpu, sum->cpu, need->cpu) ||
+                     ckd_add(&sum->memory, sum->memory, need->memory);
+
+    ensure(!overflows);
 }
 
 static void subtract(struct resources *sum, const struct resources *need)

@@ -48,7 +48,7 @@ struct resources {
 };
 
 /* The sandboxes that a worker accepts. */
-enum worker_serves {
+enum worker_serves : uint8_t {
     SERVES_ALL,
     SERVES_OWN,  /* only those that its own node creates, while that node is
                     starting */
@@ -56,7 +56,7 @@ enum worker_serves {
 };
 
 /* What a person wants of a worker. */
-enum worker_standing {
+enum worker_standing : uint8_t {
     WORKER_OPEN,
     WORKER_CORDONED, /* it gets no sandbox, unless one is moved there by hand */
     WORKER_DRAINING, /* as before, and its sandboxes move away */

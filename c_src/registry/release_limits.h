@@ -32,7 +32,7 @@ struct deployment_rules {
     uint8_t may_drop_writes; /* confirmed for an automatic rollback */
 };
 
-enum deployment_step {
+enum deployment_step : uint8_t {
     STEP_PROMOTE, /* also ends a pause */
     STEP_PAUSE,
     STEP_ROLL_BACK, /* reverts the states if the schemas differ */

@@ -15,7 +15,11 @@
 
 enum { TAKEOVER_LEAVERS_MAX = 32 };
 
-enum takeover_step { TAKEOVER_BEGIN, TAKEOVER_FINISH, TAKEOVER_CANCEL };
+enum takeover_step : uint8_t {
+    TAKEOVER_BEGIN,
+    TAKEOVER_FINISH,
+    TAKEOVER_CANCEL
+};
 
 struct takeover {
     uint64_t

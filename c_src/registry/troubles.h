@@ -19,7 +19,7 @@ enum {
 
 /* The one trial after a quarantine (command/command_troubles.c). Since cluster
  * version 6. Snapshots store these numbers. */
-enum trouble_trial {
+enum trouble_trial : uint8_t {
     TRIAL_NONE,
     TRIAL_DUE,     /* it is quarantined, and waits for its trial */
     TRIAL_RUNNING, /* it has an owner, or is about to get one */
@@ -36,7 +36,7 @@ struct trouble_facts {
     uint8_t alone;    /* the last of these on which it was the only suspect */
     bool is_on_probation; /* has yet to outlive the age of the last loss */
     bool is_quarantined;
-    uint8_t trial;    /* enum trouble_trial */
+    enum trouble_trial trial;
     uint32_t age_ms;  /* from its start to the last loss */
     uint32_t process; /* checksum of the process of that node; 0: unknown */
     /* The same for all suspects that lost a node in one batch; 0: none. */

@@ -30,7 +30,7 @@ enum {
     SETTINGS_ROLES_MAX = 64           /* rules for the roles of peers */
 };
 
-enum settings_origin {
+enum settings_origin : uint8_t {
     SETTINGS_DEFAULT,
     SETTINGS_FILE,
     SETTINGS_ENVIRONMENT,
@@ -113,7 +113,7 @@ enum { SETTINGS_COUNT = sizeof(struct settings_bytes) };
  * There are no pointers, so the structure can be copied. */
 struct settings {
     SETTING_TABLE(SETTING_VALUE, SETTING_LIST, SETTING_WORDS)
-    uint8_t origins[SETTINGS_COUNT]; /* enum settings_origin, by setting */
+    enum settings_origin origins[SETTINGS_COUNT]; /* by setting */
 };
 
 enum setting_type {

@@ -4,9 +4,11 @@
 #include "settings/value.h"
 
 #include "base/err.h"
+#include "base/numbers.h"
 #include "settings/text.h"
 
 #include <inttypes.h>
+#include <stdckdint.h>
 #include <string.h>
 
 enum {
@@ -98,10 +100,9 @@ static size_t leading_number(struct bytes text, uint64_t *ret_number)
     for (; i < text.size && is_digit(text.data[i]); i++) {
         uint64_t digit = (uint64_t)(text.data[i] - '0');
 
-        if (number > (UINT64_MAX - digit) / 10) {
+        if (!u64_add_digit(&number, digit)) {
             return 0;
         }
-        number = number * 10 + digit;
     }
     *ret_number = number;
     return i;
@@ -174,12 +175,9 @@ static bool take_amount(struct bytes *text, const struct unit *units,
     }
     *text = text_trimmed(*text);
     factor = take_unit(text, units);
-    if (factor == 0 || whole >= (UINT64_MAX - *sum) / factor ||
-        fraction * factor % divisor != 0) {
-        return false;
-    }
-    *sum += whole * factor + fraction * factor / divisor;
-    return true;
+    return factor != 0 && fraction * factor % divisor == 0 &&
+           !ckd_mul(&whole, whole, factor) && !ckd_add(sum, *sum, whole) &&
+           !ckd_add(sum, *sum, fraction * factor / divisor);
 }
 
 /* Parses one or more amounts, such as "1h30m". */

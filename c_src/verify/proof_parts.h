@@ -110,8 +110,8 @@ struct proof_span {
     uint64_t end;
     bool has_end;
     bool is_fenced;
-    uint8_t mode;          /* enum journal_mode, as the worker recorded it */
-    uint64_t begin_number; /* numbers of the records in the run */
+    enum journal_mode mode; /* as the worker recorded it */
+    uint64_t begin_number;  /* numbers of the records in the run */
     uint64_t end_number;
     struct proof_place begin_place;
     struct proof_place end_place;
@@ -131,9 +131,9 @@ struct proof_claim {
     uint64_t end_index; /* entry that ended it; 0: not read */
     uint8_t end_cause;
     struct list orders;
-    uint8_t mode;     /* enum journal_mode, as the log has it */
-    bool is_started;  /* by the log */
-    bool has_span;    /* by a worker's journal */
+    enum journal_mode mode; /* as the log has it */
+    bool is_started;        /* by the log */
+    bool has_span;          /* by a worker's journal */
     bool is_imported; /* the epoch is that of a restore, not of a worker */
     struct proof_place started_place;
     /* Writes in this epoch: any one, and the last acknowledged one. */

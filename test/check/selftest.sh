@@ -397,7 +397,7 @@ refuses 'one.erl:3: syntax error' idioms
 
 # One process checks several files, and a failed file must not count as passed afterwards.
 fresh
-cp --parents .clang-tidy test/check/tidy.sh c_src/base/before_c23.h "$work/tree"
+cp --parents .clang-tidy test/check/tidy.sh "$work/tree"
 append c_src/io/two.c 'int Two(void);'
 append c_src/raft/three.c 'int three(void);'
 refuses 'two.c:1:.*Two' tidy

@@ -25,9 +25,9 @@ export STATES_MAX=50000
 # What the results of all files depend on: the rules, this script, and the system's headers.
 COMMON_KEY=$({
     echo "$CHECKS"
-    cat .clang-tidy test/check/tidy.sh c_src/base/before_c23.h
+    cat .clang-tidy test/check/tidy.sh
     find c_src -name .clang-tidy -print -exec cat {} +
-    clang-tidy --version
+    clang-tidy-22 --version
     system_headers_key
 } | sha256sum)
 export COMMON_KEY
@@ -52,7 +52,7 @@ with_headers() {
 
 tidy_files() {
     local file key log changed=() marks=()
-    local flags=(-std=c2x -include base/before_c23.h -D_GNU_SOURCE -Ic_src
+    local flags=(-std=c23 -D_GNU_SOURCE -Ic_src
         -isystem "$ERL_INCLUDE" -idirafter /usr/share/include/llhttp -DMEMBER_RESERVE_MIB=1)
     local analyzer=(--extra-arg=-Xclang --extra-arg=-analyzer-config
         --extra-arg=-Xclang --extra-arg="max-nodes=$STATES_MAX")
@@ -67,7 +67,7 @@ tidy_files() {
     done
     [ ${#changed[@]} -gt 0 ] || return 0
     log=$OUTPUT/${marks[0]##*/}.log
-    if clang-tidy --quiet --checks="$CHECKS" "${analyzer[@]}" "${changed[@]}" -- "${flags[@]}" \
+    if clang-tidy-22 --quiet --checks="$CHECKS" "${analyzer[@]}" "${changed[@]}" -- "${flags[@]}" \
         >"$log" 2>"$log.err"; then
         touch "${marks[@]}"
     else

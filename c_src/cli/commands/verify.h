@@ -18,8 +18,8 @@ enum {
 struct verify_file {
     char *path; /* owned */
     uint8_t run[JOURNAL_RUN_SIZE];
-    uint16_t version;     /* version of the format */
-    uint8_t role;         /* enum journal_role */
+    uint16_t version; /* version of the format */
+    enum journal_role role;
     uint64_t cluster;     /* of a member; 0: none is named */
     uint64_t former;      /* from which that one was recovered; 0: none */
     uint64_t first;       /* number of its first record */

@@ -16,7 +16,8 @@ struct chunk_send {
     uint64_t to;
     uint64_t index;
     size_t header_size;
-    uint8_t header[]; /* precedes the data */
+    /* precedes the data */
+    uint8_t header[] __attribute__((counted_by(header_size)));
 };
 
 static void forget_send(struct node *node, struct chunk_send *send)

@@ -9,7 +9,7 @@ enum { RECORDS_OF_BUCKET = 4 };
 struct worker_name {
     size_t references;
     size_t size;
-    uint8_t data[];
+    uint8_t data[] __attribute__((counted_by(size)));
 };
 
 struct past_owners_record {

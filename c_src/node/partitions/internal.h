@@ -18,7 +18,7 @@ enum {
 /* What subscribers are told. They get a report when it changes. */
 struct partitions_picture {
     struct reach_matrix matrix;
-    uint32_t verdict;         /* enum partition_verdict */
+    enum partition_verdict verdict;
     uint32_t expected;        /* members and workers */
     uint32_t missing_workers; /* their number; `missing_hash` tells which */
     uint32_t has_quorum;

@@ -40,7 +40,7 @@ struct plan {
     bool is_aborted;
     uint32_t first; /* all before it are done */
     uint32_t count;
-    struct planned_move moves[];
+    struct planned_move moves[] __attribute__((counted_by(count)));
 };
 
 uint64_t plans_paused_s(const struct node *node)
@@ -311,8 +311,8 @@ static void execute(struct node *node, struct request *request)
         request_fail(node, request, ERR_NOMEM);
         return;
     }
-    *plan = (struct plan){.request = request, .number = number};
-    if (read_moves(request->api.moves.plan, plan->moves, &plan->count) != 0) {
+    *plan = (struct plan){.request = request, .number = number, .count = count};
+    if (read_moves(request->api.moves.plan, plan->moves, &count) != 0) {
         mem_free(plan);
         request_badarg(node, request, "plan");
         return;

@@ -5,6 +5,8 @@
 #include "base/err.h"
 #include "base/mem.h"
 
+#include <stdckdint.h>
+
 /* In a full table a sandbox takes at most this many rows from others. */
 enum { OBJECTS_WHEN_FULL = 8 };
 
@@ -187,9 +189,9 @@ static int add(struct violation_table *table, const struct violation *report)
     if (row == NULL) {
         return ERR_NOMEM;
     }
-    row->violation.count = report->count > UINT64_MAX - row->violation.count
-                               ? UINT64_MAX
-                               : row->violation.count + report->count;
+    if (ckd_add(&row->violation.count, row->violation.count, report->count)) {
+        row->violation.count = UINT64_MAX;
+    }
     update(table, row, report);
     if (list_is_empty(&row->updates)) {
         list_append(&table->updates, &row->updates);

@@ -38,7 +38,7 @@ struct survey {
     struct buf rows; /* is_member:8, then the name and the term as blocks */
     uint32_t count;
     uint32_t open;
-    struct asked asked[];
+    struct asked asked[] __attribute__((counted_by(count)));
 };
 
 /* {Origin, Number, Worker, Term}; the term is the question or the answer. */
@@ -249,7 +249,8 @@ static bool send_question(struct node *node, const struct survey *survey,
 static struct asked *add_asked(struct survey *survey, struct bytes name,
                                uint64_t member)
 {
-    struct asked *asked = &survey->asked[survey->count++];
+    uint32_t index = survey->count++;
+    struct asked *asked = &survey->asked[index];
     uint8_t *room = asked->name;
 
     ensure(name.size <= sizeof(asked->name));

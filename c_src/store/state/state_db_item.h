@@ -33,7 +33,8 @@ struct state_item {
     struct bytes value;           /* the bytes after `data`, in `blob` */
     struct blob *blob;            /* held until carried out, or NULL */
     size_t data_size;             /* of `data` */
-    uint8_t data[];               /* the encoded request, or the id */
+    /* the encoded request, or the id */
+    uint8_t data[] __attribute__((counted_by(data_size)));
 };
 
 /* An item with a copy of `data`; NULL: no memory. */

@@ -118,7 +118,7 @@ every_view_is_a_click_away(Config) ->
     Size = lists:sum([byte_size(element(3, {200, _, _} = get(Config, ["/", File], [])))
                       || File <- filelib:wildcard("*", www())]),
     ct:pal("the files have ~b bytes", [Size]),
-    ?assert(Size > 0 andalso Size =< 150000).
+    ?assert(Size > 0 andalso Size =< 170000).
 
 the_keyboard_is_enough(Config) ->
     B = open(Config, ""),

@@ -240,7 +240,7 @@ run_ei(Config) ->
     Usr = filename:join(code:root_dir(), "usr"),
     ?assertEqual({0, <<>>, <<>>},
                  quorate_ct:run(Context, os:find_executable("gcc"),
-                                ["-std=c2x", "-D_GNU_SOURCE", "-Wall", "-Wextra", "-Werror",
+                                ["-std=c23", "-D_GNU_SOURCE", "-Wall", "-Wextra", "-Werror",
                                  "-isystem", filename:join(Usr, "include"), Source, "-o", Program,
                                  "-L" ++ filename:join(Usr, "lib"), "-lei", "-pthread"])),
     {0, Output, <<>>} = quorate_ct:run(Context, Program,

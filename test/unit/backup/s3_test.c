@@ -148,7 +148,6 @@ static void a_page_that_is_cut_off_is_no_shorter_list(void **state)
     buf_close(&token);
 }
 
-#if HAS_LIBCURL
 static void errors_of_the_server_are_told_apart(void **state)
 {
     static const struct {
@@ -189,7 +188,6 @@ static void errors_of_the_server_are_told_apart(void **state)
     storage->close(storage);
     receiver_free(receiver);
 }
-#endif
 
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
@@ -200,9 +198,7 @@ int main(void)
         TEST(each_service_gets_its_addressing_style),
         TEST(settings_are_found_in_their_profile),
         TEST(a_page_that_is_cut_off_is_no_shorter_list),
-#if HAS_LIBCURL
         TEST(errors_of_the_server_are_told_apart),
-#endif
     };
 
     return cmocka_run_group_tests_name("backup_s3", tests, NULL, NULL);

@@ -21,7 +21,6 @@ static struct library example(void)
 {
     return (struct library){.name = "libx",
                             .package = "libx1",
-                            .headers_package = "libx-dev",
                             .files = {"libquorate-absent.so.1", "liblmdb.so.0"},
                             .functions = known,
                             .init = init};
@@ -60,8 +59,6 @@ static void a_refusal_names_the_package(void **unused)
     assert_refused(library, "too old to have mdb_future");
     library.files[1] = NULL;
     assert_refused(library, "install the package libx1");
-    library.functions = NULL;
-    assert_refused(library, "install the package libx-dev and compile");
 }
 
 int main(void)

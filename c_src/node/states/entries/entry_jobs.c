@@ -40,7 +40,8 @@ struct quorum {
     bool has_written; /* an answer has that position */
     bool is_slow;
     uint32_t count;
-    struct vote votes[]; /* in the order in which they are asked */
+    /* in the order in which they are asked */
+    struct vote votes[] __attribute__((counted_by(count)));
 };
 
 static void reset(struct node *node, struct quorum *quorum)

@@ -39,7 +39,7 @@ struct compare_page {
     struct buf items;
     uint64_t epoch;
     uint32_t count;
-    struct compared all[];
+    struct compared all[] __attribute__((counted_by(count)));
 };
 
 void evicted_compare_close(struct node *node)
@@ -184,7 +184,8 @@ static void listed(struct node *node, struct entry_call *call,
     page->epoch = eviction_epoch(node);
     items = cursor_of(buf_bytes(&page->items));
     while (page->count < ITEMS_MAX && entry_next(&items, &entry) == 0) {
-        plan(node, &entry, &page->all[page->count++]);
+        page->count++;
+        plan(node, &entry, &page->all[page->count - 1]);
     }
 }
 
