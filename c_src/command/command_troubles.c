@@ -415,9 +415,8 @@ static void release(struct apply *apply, struct sandbox *sandbox)
     if (sandbox->status == SANDBOX_UNPLACED && sandbox->is_troubled) {
         facts.crashes = 0;
         update(apply, sandbox,
-               on_probation(facts, facts.trial == TRIAL_DUE
-                                       ? TRIAL_NONE
-                                       : (enum trouble_trial)facts.trial));
+               on_probation(facts, facts.trial == TRIAL_DUE ? TRIAL_NONE
+                                                            : facts.trial));
     }
 }
 

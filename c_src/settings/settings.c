@@ -158,8 +158,7 @@ static int set_list(struct settings *settings, const struct setting *setting,
                     enum settings_origin origin, struct bytes value,
                     struct buf *error)
 {
-    enum settings_origin present =
-        (enum settings_origin)settings->origins[setting - schema];
+    enum settings_origin present = settings->origins[setting - schema];
     struct list_of list = {.entries = (char *)settings + setting->offset};
     union {
         struct settings_member member;
@@ -258,8 +257,7 @@ static int set_one(struct settings *settings, const struct setting *setting,
                    enum settings_origin origin, struct bytes value,
                    struct buf *error)
 {
-    enum settings_origin present =
-        (enum settings_origin)settings->origins[setting - schema];
+    enum settings_origin present = settings->origins[setting - schema];
     struct settings scratch;
     int rv = text_check(value, error);
 

@@ -313,7 +313,7 @@ static void tick(struct node *node)
 enum partition_verdict partitions_verdict(struct node *node)
 {
     look(node);
-    return (enum partition_verdict)node->partitions->picture.verdict;
+    return node->partitions->picture.verdict;
 }
 
 /* --- The majority --------------------------------------------------------- */

@@ -185,9 +185,10 @@ static int read_traces(struct bytes raw, void *arg)
     while (term_next(&ids)) {
         if (query->trace_count == SPANS_TRACES_MAX ||
             !trace_id_read(term_binary(ids.value),
-                           &query->traces[query->trace_count++])) {
+                           &query->traces[query->trace_count])) {
             return ERR_MALFORMED;
         }
+        query->trace_count++;
     }
     return ids.error;
 }
