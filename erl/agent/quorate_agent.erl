@@ -308,7 +308,7 @@ from_member(Kind, Body, State)
     _ = Kind =:= attached andalso quorate_stuck_work:attached(),
     _ = Kind =:= attached andalso quorate_late_work:attached(Body),
     _ = Kind =:= renewed andalso quorate_worker_pings:renewed(Body),
-    _ = (Kind =:= attached orelse Kind =:= renewed) andalso quorate_node_table:put_support(Body),
+    _ = (Kind =:= attached orelse Kind =:= renewed) andalso quorate_node_table:put_limited(Body),
     State1 = quorate_agent_lease:step({Kind, Body}, State),
     quorate_agent_starts:release_held(quorate_agent_surveys:renewed(Body, State1));
 from_member(Kind, _, State) ->
@@ -328,6 +328,8 @@ from_node({sleep, Id, Server, Otherwise}, State) ->
     quorate_agent_stops:sleep(Id, Server, Otherwise, quorate_agent_lease:on_time(State));
 from_node({sandbox, Sandbox, {stays_awake, Otherwise}}, State) ->
     quorate_agent_stops:stays_awake(Sandbox, Otherwise, State);
+from_node({{release, Member}, Answer}, State) ->
+    quorate_agent_lease:check_release(Member, Answer, State);
 from_node(flush_reports, State) ->
     quorate_agent_reports:flush_all(State#state{is_flush_due = false});
 from_node({sandbox, Sandbox, stale}, State) ->

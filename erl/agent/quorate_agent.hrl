@@ -44,4 +44,5 @@
          drain :: pid() | undefined,                   % quorate_node_drain, while it runs
          leavers = [] :: [gen_server:from()],          % callers of leave
          returns = [] :: [gen_server:from() | member], % callers of hand_back
+         too_old = [] :: [node()],                     % members of a release before 0.13
          refusal :: {term(), integer()} | undefined}). % the last one logged, and when

@@ -6,7 +6,7 @@
 
 -include("quorate_agent.hrl").
 
--export([received/2, attached/0]).
+-export([received/2]).
 
 -spec received(term(), #state{}) -> ok.
 received(#{incarnation := Run, from := Cluster, position := {_, _}, items := Items,
@@ -22,14 +22,6 @@ received(#{incarnation := Run, from := Cluster, position := {_, _}, items := Ite
     end;
 received(_, _) ->
     ok.
-
-%% @doc A member of an earlier release sends no configuration, and its cluster has none.
--spec attached() -> ok.
-attached() ->
-    case quorate_config_table:revision() of
-        undefined -> store(#{source => none, position => {0, 0}, items => <<>>, labels => #{}});
-        _ -> ok
-    end.
 
 %% Internals
 

@@ -6,12 +6,13 @@
 
 -include("quorate_agent.hrl").
 
--export([step/2, arm/1, on_time/1, extend_budget/1]).
+-export([step/2, arm/1, on_time/1, extend_budget/1, check_release/3]).
 
 -define(COMPLAIN_AGAIN_MS, 60000).
 %% The number of remembered incarnations that available sandboxes have outlived.
 -define(OUTLIVED_MAX, 16).
 -define(READ_BYTES, 131072).
+-define(RELEASE_MIN, [0, 13]).
 
 %% @doc Passes an event to the lease.
 -spec step(term(), #state{}) -> #state{}.
@@ -56,7 +57,36 @@ on_time(#state{due = Due} = State) when is_integer(Due) ->
 on_time(State) ->
     State.
 
+%% @doc Takes a member's answer to `quorate:version()'. The question goes ahead of the first attach,
+%% so the answer comes before the lease, which is not used if the member is too old.
+-spec check_release(node(), Answer :: term(), #state{}) -> #state{}.
+check_release(Member, Answer, #state{too_old = TooOld} = State) ->
+    case {is_too_old(Answer), lists:member(Member, TooOld)} of
+        {false, _} ->
+            State#state{too_old = lists:delete(Member, TooOld)};
+        {true, true} ->
+            State;
+        {true, false} ->
+            quorate_log_queue:log(error,
+                "quorate: member ~ts runs Quorate ~ts, and this node needs 0.13 or later, so it "
+                "doesn't use that member. Roll all members and workers to 0.13 first, one at a "
+                "time, and then to this release", [Member, quorate_log:text(Answer)]),
+            step({too_old, Member}, State#state{too_old = [Member | TooOld]})
+    end.
+
 %% Internals
+
+is_too_old(<<Release/binary>>) ->
+    case re:run(Release, "^(\\d{1,9})\\.(\\d{1,9})", [{capture, all_but_first, binary}]) of
+        {match, Numbers} -> [binary_to_integer(Number) || Number <- Numbers] < ?RELEASE_MIN;
+        nomatch -> false
+    end;
+is_too_old(_) ->
+    false.
+
+release() ->
+    {ok, Vsn} = application:get_key(quorate, vsn),
+    list_to_binary(Vsn).
 
 note_grant({Kind, #{lease := Id} = Body}, #state{lease = Lease, budget = Budget} = State)
   when Kind =:= attached; Kind =:= renewed ->
@@ -118,6 +148,9 @@ left(Until) -> max(0, Until - quorate_os:clock()).
 effect({monitor, Member}, State) ->
     ok = unwatch(State),
     State1 = connect(Member, State),
+    Question = {'$gen_call', {self(), {release, Member}}, {quorate, version, []}},
+    _ = Member =:= local
+        orelse quorate_sender:say(State#state.sender, quorate_mode:address(Member), Question),
     State1#state{watched = {quorate_remote:monitor(quorate_mode:address(Member), 'DOWN'), Member}};
 effect({attach, Member, Incarnation, Clock}, #state{table = Table} = State) ->
     Body = #{pid => self(), incarnation => Incarnation, clock => Clock,
@@ -130,8 +163,12 @@ effect({attach, Member, Incarnation, Clock}, #state{table = Table} = State) ->
              holds_timers => true, durable_trees => true,
              connects_manually => application:get_env(kernel, dist_auto_connect) =/= undefined,
              job_options => true, job_states => true, serves => State#state.serves,
-             zone => State#state.zone},
-    quorate_agent_reports:say(Member, attach, maps:merge(quorate_release:offer(), Body), State);
+             zone => State#state.zone, release => release()},
+    case lists:member(Member, State#state.too_old) of
+        true -> State;
+        false -> quorate_agent_reports:say(Member, attach,
+                                           maps:merge(quorate_release:offer(), Body), State)
+    end;
 effect({keepalive, Member, Incarnation, Clock}, #state{table = Table} = State) ->
     {Measured, #state{budget = Budget} = State1} = take_load(follow_processes(State)),
     {Request, Budget1} = quorate_stop_budget:request(Clock, Budget),
@@ -170,7 +207,6 @@ effect({kill_all, Why}, State) ->
 effect({attached, Member, Members}, #state{waiting = Waiting} = State) ->
     ok = quorate_node_table:put_members([Member | lists:delete(Member, Members)]),
     _ = Member =:= local orelse spawn(fun() -> enlarge_reads(Member) end),
-    ok = quorate_agent_config:attached(),
     lists:foreach(fun(From) -> gen_server:reply(From, ok) end, Waiting),
     ok = record_lease(Member, State#state.lease),
     ok = quorate_name_cache:attached(quorate_lease:id(State#state.lease)),

@@ -52,8 +52,7 @@ restarted(Body, #state{lease = Lease, unsent = Unsent} = State) ->
         {Member, _} -> (flush(State))#state{unsent = {Member, [Body]}}
     end.
 
-%% @doc Sends those reports. If the agent has gone to an older member meanwhile, that one ignores
-%% them, and repeats the orders.
+%% @doc Sends those reports.
 -spec flush(#state{}) -> #state{}.
 flush(#state{unsent = undefined} = State) ->
     State;

@@ -140,8 +140,7 @@ refuse(#{id := Id, epoch := Epoch}, Lack, #state{table = Table} = State) ->
     quorate_agent_reports:report(Report, State#state{table = Table1}).
 
 %% An order waits here until the stop budget covers this node's processes, and while the majority
-%% is about to end. Older members ignore `serves' and send all orders at once, so an order for a
-%% sandbox of another node also waits until this node has started.
+%% is about to end. An order for a sandbox of another node also waits until this node has started.
 start_or_hold(#{id := Id, epoch := Epoch} = Order, State) ->
     #state{serves = Serves, held = Held} = State1 = quorate_agent_lease:extend_budget(State),
     MayStart = is_open(State1)

@@ -97,7 +97,6 @@ deployment(App, Number, Round) ->
     maps:merge(quorate_raised_versions:report(App, Number),
                quorate_deployment_table:report(App, Number, Round)).
 
-%% Members before 0.11.0 stop reading at the first element that is no id.
 tasks() ->
     Failures = quorate_start_failures:for_rebalancer(),
     within(?IDS_BYTES - erlang:external_size(Failures), quorate_task_table:ids()) ++ Failures.

@@ -91,6 +91,7 @@
   | {bind, non_neg_integer() | undecided | attaching} % undecided: no lease is asked for yet
   | {merged, Source :: non_neg_integer(), Target :: node()}
   | {know, [node()]}                   % further members
+  | {too_old, node()}                  % this member must not grant the lease
   | {lease_lost, map()}
   | leave
   | {probe, map()}
@@ -181,7 +182,7 @@ members(#lease{members = Members}) -> Members.
 incarnation(#lease{incarnation = Incarnation}) -> Incarnation.
 
 %% @doc Returns the id of the cluster that this node is bound to. 0: there was no lease yet, or
-%% its member is older and didn't tell.
+%% this is local mode.
 -spec cluster(lease()) -> non_neg_integer() | undecided.
 cluster(#lease{cluster = Cluster}) -> Cluster.
 
@@ -267,6 +268,8 @@ on({merged, Source, Target}, _, #lease{cluster = Cluster, members = Members} = L
                                end}};
 on({know, Others}, _, #lease{members = Members} = Lease) ->
     {[], Lease#lease{members = Members ++ (lists:usort(Others) -- Members)}};
+on({too_old, Member}, _, #lease{pending = Pending} = Lease) ->
+    {[], Lease#lease{pending = [Attach || {_, Asked} = Attach <- Pending, Asked =/= Member]}};
 on({lease_lost, #{incarnation := I}}, Now, #lease{incarnation = I} = Lease) ->
     over(lease_lost, Now, Lease);
 %% The member has granted a lease whose answer came too late, or was lost. It would take the silence
@@ -334,7 +337,7 @@ attached(Body, Now, Lease) ->
         {Clock, Member} when Now + Needed < Clock + Ttl ->
             Known = order(Lease#lease.own, Member, Members, Lease#lease.members),
             %% A later attach may still enter the log, and move the lease to its member. That member
-            %% would drop it on `left', and an older member also on a keepalive.
+            %% would drop it on `left'.
             Later = [Attach || {At, _} = Attach <- Lease#lease.pending, At > Clock],
             Next = case Now - Clock < Interval orelse lists:keymember(Member, 2, Later) of
                        true -> Now + Interval;

@@ -72,7 +72,7 @@ new(Mib) ->
 size(#table{entries = Entries}) ->
     map_size(Entries).
 
-%% @doc Returns the mode that an order names. Those of older members name none.
+%% @doc Returns the mode that an order names.
 -spec mode_of(map()) -> mode().
 mode_of(#{mode := available}) -> available;
 mode_of(_) -> strong.

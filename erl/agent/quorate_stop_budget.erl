@@ -25,9 +25,9 @@
 -record(budget,
         {process_us :: pos_integer(),
          incarnation :: quorate_lease:incarnation() | undefined,
-         base :: pos_integer() | undefined,     % older members don't tell it
+         base :: pos_integer() | undefined,     % local mode has none
          on_overrun = report :: kill | report,
-         is_extensible = false :: boolean(),    % from cluster version 4 on
+         is_extensible = false :: boolean(),    % once the member has said so
          wanted = 0 :: non_neg_integer(),
          granted = 0 :: non_neg_integer(),      % at most `wanted'
          asked = {0, -1} :: {non_neg_integer(), quorate_lease:clock()}, % by the last keep-alive

@@ -12,7 +12,7 @@
 %%   steady   as `passed', and without a recent step forward, even if all clocks have made it
 %% '''
 %%
-%% Local mode and members of 0.8.0 send no time, and so correct nothing.
+%% Local mode sends no time, and so corrects nothing.
 -module(quorate_clock).
 
 -export([read/1, correct/2, put_members/1, put_steady/1]).

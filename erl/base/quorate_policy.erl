@@ -109,7 +109,7 @@ tenant(Name, Policy) ->
 
 %% Internals: values
 
-%% `send' and `limits' have no default, since earlier releases refuse these keys.
+%% `send' and `limits' have no default, since stored policies without these keys must stay equal.
 is_given(Key, []) -> Key =/= send andalso Key =/= limits;
 is_given(_, Value) -> Value =/= nil.
 

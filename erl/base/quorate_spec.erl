@@ -60,7 +60,7 @@ parse(#{start := Start} = Map) ->
 parse({_, Start, Restart, Shutdown, Type, _}) ->
     check(#{start => Start, type => Type, restart => Restart,
             shutdown => Shutdown});
-%% The members wrap the specification of an isolated sandbox, for workers of earlier releases.
+%% The members wrap the specification of an isolated sandbox.
 parse({quorate_isolated, start_link, [Spec]}) ->
     case parse(Spec) of
         {ok, Child} -> {ok, Child#{needs_isolation => true}};

@@ -14,32 +14,30 @@
 %%
 %% A message to another node costs more than one within a node. So while many calls are under
 %% way, callers give their requests to the connection, which sends all that have come together.
-%% A single caller doesn't take that detour. Members of earlier releases don't know such
-%% messages: the connection asks with one first.
+%% A single caller doesn't take that detour.
 %%
 %% The answers that are ready together come back in one message, too. The connection passes them
-%% on before it learns that the member is lost. Large answers go directly to their callers, and so
-%% do all answers of a member that ignores the item `answers_to'.
+%% on before it learns that the member is lost. Large answers go directly to their callers.
 -module(quorate_connection).
 -behaviour(gen_server).
 
 -export([start_link/0, open/1, call/4, call_directly/4]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
--export([hold/1]).
+-export([hold/2]).
 
 -export_type([pending/0]).
 
 %% Each call to a member runs these.
 -compile({inline, [way/2, from/2, send/5, encode/1]}).
 
-%% Counts the calls under way; `none': this member gets each one alone.
--type pending() :: atomics:atomics_ref() | none.
+%% Counts the calls under way.
+-type pending() :: atomics:atomics_ref().
 %% The cluster that a call is for; 0: any.
 -type cluster() :: non_neg_integer().
 -type from() :: {pid(), Tag :: nonempty_improper_list(term(), term())}.
 
 %% The tag of calls that are answered by way of an alias.
--dialyzer({no_improper_lists, [from/2, ask_for_batches/1, deliver/1]}).
+-dialyzer({no_improper_lists, [from/2, deliver/1]}).
 
 %% Up to this many concurrent calls are not batched.
 -define(ALONE_MAX, 4).
@@ -55,8 +53,8 @@
 %% counted its end.
 -define(LONE_MAX, 100).
 
--record(hold, {member :: node(), monitor :: reference(), probe :: reference(),
-               pending = none :: pending(), lone = 0 :: non_neg_integer()}).
+-record(hold, {member :: node(), monitor :: reference(), pending :: pending(),
+               lone = 0 :: non_neg_integer()}).
 
 -spec start_link() -> gen_server:start_ret().
 start_link() ->
@@ -73,7 +71,6 @@ open(Member) ->
 call(Member, Cluster, Request, Timeout) ->
     case quorate_node_table:connection(Member) of
         undefined -> closed;
-        {Connection, none} -> call({Connection, Member}, Cluster, Request, Timeout, alone);
         {Connection, Pending} ->
             Way = way(atomics:add_get(Pending, 1, 1), Request),
             Outcome = call({Connection, Member}, Cluster, Request, Timeout, Way),
@@ -104,8 +101,7 @@ handle_call(_, _, State) ->
 
 -spec handle_cast(term(), undefined) -> {noreply, undefined}.
 handle_cast({open, Member}, State) ->
-    _ = quorate_node_table:connection(Member) =:= undefined andalso
-        quorate_node_table:put_connection(Member, spawn_link(?MODULE, hold, [Member]), none),
+    _ = quorate_node_table:connection(Member) =:= undefined andalso connect(Member),
     {noreply, State};
 handle_cast(_, State) ->
     {noreply, State}.
@@ -115,10 +111,10 @@ handle_info(_, State) ->
     {noreply, State}.
 
 %% @private
--spec hold(node()) -> ok.
-hold(Member) ->
+-spec hold(node(), pending()) -> ok.
+hold(Member, Pending) ->
     Monitor = erlang:monitor(process, {quorate, Member}), % allowed: its callers have timeouts
-    hold_on(#hold{member = Member, monitor = Monitor, probe = ask_for_batches(Member)}).
+    hold_on(#hold{member = Member, monitor = Monitor, pending = Pending}).
 
 %% Internals: the caller
 
@@ -154,7 +150,7 @@ call({Connection, Member}, Cluster, Request, Timeout, Way) ->
             closed
     end.
 
-%% The tag names the cluster, since members of earlier releases return any tag unread.
+%% The tag names the cluster that the call is for.
 from(Ref, Cluster) -> {self(), [[alias | Ref] | {cluster, Cluster}]}.
 
 %% Alone it is what gen_server:call/3 sends.
@@ -181,17 +177,16 @@ late(Ref) ->
 
 %% Internals: the connection
 
-ask_for_batches(Member) ->
-    Probe = erlang:alias([reply]),
-    Call = {{self(), [alias | Probe]}, encode({quorate, version, []})},
-    _ = send_together(Member, [Call]),
-    Probe.
+connect(Member) ->
+    Pending = atomics:new(1, [{signed, true}]),
+    Pid = spawn_link(?MODULE, hold, [Member, Pending]),
+    quorate_node_table:put_connection(Member, Pid, Pending).
 
 send_together(Member, Calls) ->
     Batch = {quorate, 1, calls, Calls},
     erlang:send({quorate, Member}, Batch, [noconnect]). % allowed: its callers have timeouts
 
-hold_on(#hold{member = Member, monitor = Monitor, probe = Probe} = State) ->
+hold_on(#hold{member = Member, monitor = Monitor} = State) ->
     receive
         {call, Call} ->
             ok = let_others_run(?YIELDS, erlang:monotonic_time(microsecond) + ?YIELDS_US),
@@ -201,10 +196,6 @@ hold_on(#hold{member = Member, monitor = Monitor, probe = Probe} = State) ->
             hold_on(State);
         {'DOWN', Monitor, process, _, _} ->
             quorate_node_table:delete_connection(Member, self());
-        {[alias | Probe], _} ->
-            Pending = atomics:new(1, [{signed, true}]),
-            ok = quorate_node_table:put_connection(Member, self(), Pending),
-            hold_on(State#hold{pending = Pending});
         _ ->
             hold_on(State)
     end.

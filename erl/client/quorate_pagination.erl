@@ -5,7 +5,7 @@
 %% function that reads a page.
 -module(quorate_pagination).
 
--export([new/3, only/1, add_first/2, without/2, next/2, has_more/1, fold/3, all/1]).
+-export([new/3, only/1, add_first/2, next/2, has_more/1, fold/3, all/1]).
 -export([sandboxes/2, names/2]).
 
 -export_type([pages/0]).
@@ -39,11 +39,6 @@ only(Id) -> #pages{items = [Id]}.
 
 -spec add_first(item(), pages()) -> pages().
 add_first(Item, #pages{items = Items} = Pages) -> Pages#pages{items = [Item | Items]}.
-
-%% @doc Reads the following pages without this option.
--spec without(atom(), pages()) -> pages().
-without(Option, #pages{options = #{} = All} = Pages) ->
-    Pages#pages{options = maps:remove(Option, All)}.
 
 %% @doc Returns at most `Size' further items.
 -spec next(Size :: pos_integer() | infinity, pages()) ->

@@ -281,7 +281,6 @@ with_passed_on(Settings, Own) ->
 add_option(Option, Own) ->
     Own#{settings => maps:get(settings, Own, []) ++ [Option]}.
 
-%% Not as options, which the program of an earlier release would refuse.
 with_environment(Settings, Defaults, #{data_dir := Dir} = Own) ->
     Given = valid(quorate_setting_checks:cluster(maps:get(cluster, Settings, default))),
     Name = uri_string:quote(Given),

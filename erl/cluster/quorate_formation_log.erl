@@ -94,7 +94,6 @@ stuck(_, Restarted) ->
 remedy() ->
     "stop this node, move its data directory away, and start it again".
 
-%% Nodes of earlier releases don't tell theirs.
 sizes(#{cluster_size := Ours} = Mine, Neighbours) ->
     [{warning, format("cluster_size is ~b here and ~b at ~ts; give all nodes the same one. ~ts",
                       [Ours, Theirs, Member, in_force(Mine)])}
@@ -119,11 +118,11 @@ hindrance(#{quorum := false}, _) ->
     ["the cluster of this node has no majority"];
 hindrance(_, #{quorum := false}) ->
     ["the other cluster has no majority"];
-hindrance(#{version := Ours}, #{version := Theirs}) ->
-    case quorate_merge:has_rules(min(Ours, Theirs)) of
+hindrance(#{version := Ours} = Mine, #{version := Theirs} = Other) ->
+    case quorate_merge:versions_fit(Mine, Other) of
         true -> [];
-        false -> [io_lib:format("their versions are ~b here and ~b there; upgrade all members, and "
-                                "let none hold the version", [Ours, Theirs])]
+        false -> [io_lib:format("their versions are ~b here and ~b there; roll the older cluster "
+                                "to 0.13 first, and release any hold", [Ours, Theirs])]
     end.
 
 names([]) -> "none";

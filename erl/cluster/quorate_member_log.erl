@@ -7,7 +7,7 @@
 -export([environment/0, log/2]).
 
 %% @doc Returns the environment that makes a member send its log to this node. It is no argument,
-%% since programs of earlier releases would refuse that, and the setting `log_to' is to win.
+%% so that the setting `log_to' takes precedence.
 -spec environment() -> [{string(), string()}].
 environment() ->
     case os:getenv("QUORATE_LOG_TO", "") of

@@ -6,13 +6,12 @@
 %% quorate_merge_steps then merges the source into the target.
 -module(quorate_merge).
 
--export([decide/2, rank/1, for_peers/1, look/1, is_look/1, has_rules/1, has_ranks/1]).
+-export([decide/2, rank/1, look/1, is_look/1, versions_fit/2]).
 -export([was_succeeded/2, was_merged/2, reach/1, know_address/2, introduce/3]).
 
 -export_type([look/0, decision/0]).
 
-%% Cluster info: what a member tells of its cluster. Members of earlier releases lack the
-%% optional keys.
+%% Cluster info: what a member tells of its cluster.
 -type look() :: #{cluster := binary() | none, version := pos_integer(),
                   phase := works | stops | waits, % as a source: not yet, suspended, departed
                   host := binary() | none, % the target, during a merge
@@ -41,11 +40,10 @@
 -type decision() :: same | merges | stays | later | apart.
 
 -define(LOOK_MS, 1000).
-%% The first cluster version that can merge.
--define(VERSION, 3).
-%% From this version on a target that is merging itself refuses a source, and records of merged
-%% clusters are limited by dropping the oldest.
--define(VERSION_RANKS, 4).
+%% The lowest cluster version that this release runs.
+-define(VERSION_MIN, 9).
+%% The lowest version of a target that admits an empty source.
+-define(VERSION_ADMITS_EMPTY, 4).
 
 %% @doc Decides about a discovered cluster. `merges': our cluster merges into it. `stays': it
 %% doesn't, or not through this node. `later': one of the two isn't ready. `apart': both have
@@ -67,15 +65,6 @@ decide(Mine, Other) ->
 rank(#{cluster := Cluster, has_grown := HasGrown} = Look) ->
     {not HasGrown, not maps:get(has_data, Look, true), maps:get(founders, Look, none) =/= none,
      not maps:get(may_vote, Look, true), maps:get(born, Look, 0), Cluster}.
-
-%% @doc Returns the cluster info to send to other nodes. Nodes of earlier releases know no
-%% `has_data', but never merge into a cluster that `awaits' members.
--spec for_peers(look()) -> look().
-for_peers(#{version := Version, has_data := false, awaits := 0} = Look)
-  when Version >= ?VERSION_RANKS ->
-    Look#{awaits := 1};
-for_peers(Look) ->
-    Look.
 
 %% @doc Asks a member about its cluster.
 -spec look(node()) -> {ok, look()} | {error, term()}.
@@ -104,15 +93,14 @@ is_look(#{cluster := Cluster, version := Version, phase := Phase, host := Target
 is_look(_) ->
     false.
 
-%% @doc Returns whether a cluster of this version can merge.
--spec has_rules(pos_integer()) -> boolean().
-has_rules(Version) ->
-    Version >= ?VERSION.
-
-%% @doc Returns whether a cluster of this version ranks targets, and limits its records of merges.
--spec has_ranks(pos_integer()) -> boolean().
-has_ranks(Version) ->
-    Version >= ?VERSION_RANKS.
+%% @doc Returns whether the cluster versions allow a merge. No data goes to a cluster that this
+%% release can't join. An empty node tries all the same, because its member then exits and names the
+%% remedy, whereas a node that stayed apart would begin a second cluster.
+-spec versions_fit(Ours :: look(), Theirs :: look()) -> boolean().
+versions_fit(#{version := Ours, has_data := false}, #{version := Theirs}) ->
+    Ours >= ?VERSION_MIN andalso Theirs >= ?VERSION_ADMITS_EMPTY;
+versions_fit(#{version := Ours}, #{version := Theirs}) ->
+    min(Ours, Theirs) >= ?VERSION_MIN.
 
 %% @doc Returns whether their cluster has taken over our rows. A member that is cut off from the
 %% database learns it only in this way.
@@ -210,8 +198,7 @@ descends(Look, #{cluster := Cluster, wards := Merged} = Other) ->
         ++ ancestors(Other) ++ recovered_from(Other) ++ first_epoch(Other),
     lists:any(fun(Ancestor) -> lists:member(Ancestor, Past) end, ancestors(Look)).
 
-decide_living(#{cluster := Ours, version := OurVersion}, #{cluster := Theirs, version := Version})
-  when Ours =:= none; Theirs =:= none; OurVersion < ?VERSION; Version < ?VERSION ->
+decide_living(#{cluster := Ours}, #{cluster := Theirs}) when Ours =:= none; Theirs =:= none ->
     later;
 %% Only the target can answer a source that waits, or the cluster that the target has merged into.
 decide_living(#{phase := waits, host := Target}, #{cluster := Theirs} = Other) ->
@@ -222,9 +209,10 @@ decide_living(#{phase := waits, host := Target}, #{cluster := Theirs} = Other) -
 decide_living(#{failover := #{state := lapsed}}, _) ->
     later;
 decide_living(Mine, Other) ->
-    case share_past(Mine, Other) of
-        true -> apart;
-        false -> decide_unrelated(Mine, Other)
+    case {versions_fit(Mine, Other), share_past(Mine, Other)} of
+        {false, _} -> later;
+        {true, true} -> apart;
+        {true, false} -> decide_unrelated(Mine, Other)
     end.
 
 decide_unrelated(Mine, Other) ->
@@ -236,20 +224,13 @@ decide_unrelated(Mine, Other) ->
         {false, false, false} -> stays
     end.
 
-%% Of two empty clusters with `postgres_failover', the one with a row holds the other. Otherwise
-%% both sides must use the same order, so the older version decides which.
+%% Of two empty clusters with `postgres_failover', the one with a row holds the other.
 ranks_after(#{has_data := false, failover := #{key := Ours}},
             #{has_data := false, failover := #{key := Theirs}})
   when (Ours =:= 0) =/= (Theirs =:= 0) ->
     Ours =:= 0;
-ranks_after(#{version := Ours} = Mine, #{version := Theirs} = Other)
-  when Ours >= ?VERSION_RANKS, Theirs >= ?VERSION_RANKS ->
-    rank(Mine) > rank(Other);
 ranks_after(Mine, Other) ->
-    earlier_rank(for_peers(Mine)) > earlier_rank(Other).
-
-earlier_rank(#{cluster := Cluster, awaits := Awaits}) ->
-    {Awaits > 0, Cluster}.
+    rank(Mine) > rank(Other).
 
 %% Unless an operator has agreed to a merge into the other cluster. A restored cluster stays,
 %% since the target would not know its ancestors.

@@ -139,7 +139,7 @@ tell(#state{settings = #{own := Own, name := Name}} = State) ->
                  #state{look = undefined} = Blind ->
                      Blind;
                  #state{look = Look} = Seeing ->
-                     Info = #{member => Own, name => Name, look => quorate_merge:for_peers(Look)},
+                     Info = #{member => Own, name => Name, look => Look},
                      _ = [erlang:send({?MODULE, Node}, {'$gen_cast', {cluster, node(), Info}},
                                       [noconnect, nosuspend]) || Node <- nodes()],
                      ok = introduce(Seeing),
@@ -424,8 +424,6 @@ obstacle(limit) ->
 obstacle(state_lost) ->
     "states of this cluster are lost, and would start empty there; `quorate backup create` lists "
     "them. Restore them, or accept their loss (docs/operations/recovery.md)";
-obstacle(locks_refused) ->
-    "that cluster can't keep the states of locks; upgrade it to cluster version 8";
 obstacle(config_too_large) ->
     "the configurations of both clusters together exceed the limit; delete keys";
 obstacle({policies_refused, too_many_policies}) ->
@@ -433,8 +431,6 @@ obstacle({policies_refused, too_many_policies}) ->
 obstacle({policies_refused, not_isolated}) ->
     "a policy is enforced here for an id whose sandbox there can't be isolated; remove the policy, "
     "or stop that sandbox, which deletes its state";
-obstacle({policies_refused, _}) ->
-    "that cluster can't keep enforced isolation policies; upgrade it to cluster version 5";
 obstacle(forbidden) ->
     "this node lacks the right to manage, or its cluster now has several voters";
 obstacle(_) ->

@@ -257,8 +257,7 @@ run(#{do := Do, servers := Servers}, Filters, Report) ->
         _ -> counts(found(quorate_server_job_actions:run_for_member(Do, Servers, Options)))
     end.
 
-%% The cursor `start' lets a client know the id of its action in advance. Giving `action_id' instead
-%% would make workers of 0.8.0 refuse the action.
+%% The cursor `start' lets a client know the id of its action in advance.
 count(Function, Servers, Options) ->
     #{'after' := {Id, JobId}, action := Action} =
         found(quorate_server_job_query:parse(retry, Servers, Options)),

@@ -175,7 +175,7 @@ failure(Class, Reason, Stack, HasDetails) ->
 
 without_banner(Message) -> re:replace(Message, "^\\*\\* \\([^)]*\\) ", "", [{return, binary}]).
 
-%% A worker of 0.7.0 stores a large error as Erlang prints it, with all fields of its structs.
+%% 0.7.0 has stored a large error as Erlang prints it, with all fields of its structs.
 is_printed_map(Reason) -> is_binary(Reason) andalso binary:match(Reason, <<"#{">>) =/= nomatch.
 
 text(Term, Max) -> quorate_user_term:text(Term, Max).

@@ -337,8 +337,7 @@ defmodule Quorate do
   message is in the child's mailbox. A process of that tree doesn't wait. The message arrives at
   most once, and its effect is saved with the next checkpoint or saved call.
 
-  Errors: those of `call/3`; `{:badarg, :not_a_tree}`; `:unsupported` while a node of 0.9.0 runs the
-  tree.
+  Errors: those of `call/3`; `{:badarg, :not_a_tree}`.
   """
   @spec cast(target | {target, Quorate.Tree.child()}, term()) :: :ok | {:error, term()}
         when target: id() | {:via, module(), term()}
@@ -708,7 +707,7 @@ defmodule Quorate do
   Only `{:error, {:lock_lost, why}}` means that the function has begun, and it may have done all or
   part of its work. Other errors: `{:locked, %{epoch: epoch, holder: holder}}` after the wait;
   `:already_held` inside a function that has this lock, or in one of its tasks; `:already_exists` for
-  the id of a sandbox; `:unsupported` below cluster version 9.
+  the id of a sandbox; `:unsupported` while members of 0.13 hold the cluster version at 8.
   """
   @spec with_lock(id(), (() -> result) | (:quorate.held_lock() -> result), options()) ::
           {:ok, result} | {:error, reason()}

@@ -247,11 +247,11 @@ start(Claim, State) ->
     offer(Claim, State).
 
 %% Passes a place on to a permit. A start that has to be saved is saved first.
-offer(#claim{work = #{tenant := Tenant} = Work, permit = Pid} = Claim, Before) ->
+offer(#claim{work = #{tenant := Tenant}, permit = Pid} = Claim, Before) ->
     Start = start_to_save(Tenant, Before),
     Reserved = put_running(Claim#claim{saved = Start}, Before),
     HasRate = quorate_limit:longest_period(Before#state.limit) > 0,
-    State = case HasRate andalso is_map_key(reports_start, Work) of
+    State = case HasRate of
                 true -> Reserved;
                 false -> count_start(Pid, Reserved)
             end,

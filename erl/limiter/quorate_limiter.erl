@@ -16,8 +16,8 @@
 
 -include("quorate_limiter.hrl").
 
-%% `since': the Unix time at which it began to wait. `name': of the job, for logs. Workers of 0.6.0
-%% send neither that nor `reports_start'.
+%% `since': the Unix time at which it began to wait. `name': of the job, for logs. A limiter of
+%% 0.13 counts a start too early without `reports_start'.
 -type work() :: #{id := quorate:id(), tenant := quorate_limit:tenant(), since := integer(),
                   for := {job, quorate_limit:name(), quorate_outbox:serial()}
                        | {project, Concurrency :: pos_integer()},

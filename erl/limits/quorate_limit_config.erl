@@ -5,8 +5,6 @@
 %% scope in its key, and applies to that test only.
 %%
 %% A pause is the key `paused' in the stored limit, and its only key if the setting has the bounds.
-%% Workers of 0.8.0 take that for an invalid limit. So they refuse the change, and one that joins
-%% later starts none of the limit's jobs.
 -module(quorate_limit_config).
 
 -export([put_setting/1, find/2, watch/2, get_limit/1, set_limit/2, reset_limit/1]).
@@ -136,7 +134,6 @@ update(Key, Change, Until) ->
     case {try_update(Key, Change), quorate_deadline:left(Until)} of
         {{ok, _}, _} -> ok;
         {{error, {stale_revision, _}}, Ms} when Ms > 0 -> update(Key, Change, Until);
-        {{error, {refused, [#{module := quorate_limit} | _]}}, _} -> {error, unsupported};
         {{error, Reason}, _} -> {error, Reason}
     end.
 

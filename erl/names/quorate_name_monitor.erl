@@ -27,7 +27,7 @@
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 -export([attempt/2]).
 
-%% The registered name, which nodes of earlier releases call too.
+%% The registered name, which other nodes call too.
 -define(SERVER, quorate_namekeeper).
 -define(AT_ONCE, 64).
 -define(CALL_MS, 5000).

@@ -7,7 +7,7 @@
 %%
 %% ```
 %%   holder                                             this process
-%%                                 <--  share_monitors (since quorate_route_calls)
+%%                                 <--  share_monitors (a holder of 0.13 waits for it)
 %%     {renew, SentAt}             -->
 %%                                 <--  {renewed, SentAt, Ms}
 %%     {grant, Id, Pid, SentAt}    -->

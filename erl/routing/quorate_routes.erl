@@ -91,7 +91,7 @@ adopt(_, _) ->
 
 %% @doc Asks the node of the process that the members have named for a route. `closed': the process
 %% has exited, or is about to. `unknown': its node doesn't answer. `uncached': the cache is off,
-%% the node is not connected, or it runs an earlier release.
+%% or the node is not connected.
 -spec fetch(quorate:any_id(), pid()) -> granted | closed | unknown | uncached.
 fetch(Id, Pid) ->
     fetch(Id, Pid, ?FETCH_MS).

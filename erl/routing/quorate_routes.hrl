@@ -16,8 +16,7 @@
 %% ?IS_ADOPTED, which is 1 until the owner has granted the route, and the ?USES until then.
 %% ?IS_TREE is 1 once the process is known to be the wrapper of a tree.
 %% `session': ?UNTIL and ?RENEW_AT, in monotonic ms, shared by all routes to one node. Then
-%% ?SHARES_MONITORS, which is 1 if that node finds callers that have no monitor, and ?USED_AT, the
-%% time of the last call.
+%% ?USED_AT, the time of the last call.
 -record(route, {id :: quorate:id(),
                 pid :: pid(),
                 senders :: atomics:atomics_ref(),
@@ -30,8 +29,7 @@
 -define(IS_TREE, 4).
 -define(UNTIL, 1).
 -define(RENEW_AT, 2).
--define(SHARES_MONITORS, 3).
--define(USED_AT, 4).
+-define(USED_AT, 3).
 %% Before and after all values of the clock.
 -define(NEVER, (-(1 bsl 58))).
 -define(FOREVER, (1 bsl 58)).

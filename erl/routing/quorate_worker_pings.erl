@@ -16,7 +16,7 @@
 
 -define(PING_MS, 4000).
 -define(FAILURES_MIN, 3).
-%% A member of 0.12.0 or earlier names no workers, so the last result has to expire.
+%% A node without a lease is told no workers, so the last result has to expire.
 -define(KEEP_MS, 120000).
 
 -spec start_link() -> gen_server:start_ret().

@@ -41,7 +41,7 @@ ask(Id, Wrapper, _) when node(Wrapper) =:= node() ->
     of_child(Id, Wrapper);
 ask(Id, Wrapper, Ms) ->
     try quorate_remote:erpc(node(Wrapper), ?MODULE, of_child, [Id, Wrapper], Ms)
-    catch _:_ -> unknown % such as a node of 0.11.0
+    catch _:_ -> unknown
     end.
 
 -spec of_child(quorate:id(), pid()) -> birth().

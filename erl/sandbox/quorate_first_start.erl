@@ -5,7 +5,7 @@
 %% The stored specification names the call that has created the sandbox. If a start without a state
 %% fails while that call still waits, the sandbox ends as if its child had finished. The members
 %% accept that only from the current epoch, so it can't delete a later sandbox with the same id. In
-%% any doubt, and on workers of earlier releases, it is an ordinary failed start.
+%% any doubt, it is an ordinary failed start.
 -module(quorate_first_start).
 
 -export([create/2, is_refused/3, finished/1]).

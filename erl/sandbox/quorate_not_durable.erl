@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc Finds the running trees that aren't durable, although the application's code asks for that.
-%% A tree keeps the options with which it was created, since a durable one can't go back to 0.10.0.
+%% A tree keeps the options with which it was created.
 %% The member makes the note `trees_not_durable' of this.
 -module(quorate_not_durable).
 
@@ -31,7 +31,7 @@ put_durable(Id, IsDurable) ->
         false -> quorate_server_findings:clear(Id, not_durable)
     end.
 
-%% @doc The log has a warning too, which has to do if the owner is out of reach or runs 0.10.0.
+%% @doc The log has a warning too, which has to do if the owner is out of reach.
 -spec tell_owner(quorate:id()) -> ok.
 tell_owner(Id) ->
     case quorate_client:read(quorate, sandbox, [Id]) of

@@ -87,7 +87,7 @@ with_origin(Context, _, _) ->
 call_start(_, #state{child = #{needs_isolation := true}, options = Options} = State)
   when not is_map_key(isolation, Options) ->
     failed(not_isolated, State);
-%% A member of 0.8.0 doesn't wrap the new specification of a tree.
+%% Members up to 0.8.0 could store a tree's new specification without its wrapper.
 call_start(#{state := {ok, {'$quorate_tree', _, _}}}, #state{child = #{start := {M, _, _}}} = State)
   when M =/= quorate_tree ->
     failed(state_of_a_tree, State);

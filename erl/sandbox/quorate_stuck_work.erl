@@ -72,7 +72,7 @@ search(Pages, State) ->
                              Reason =:= busy; Reason =:= store_unavailable ->
             continue_later(Pages, State);
         {error, _} ->
-            finish(State) % members before 0.7.0 have no marks, and health reports lost entries
+            finish(State) % health reports lost entries
     end.
 
 continue_later(Pages, State) ->

@@ -8,11 +8,10 @@
 %%
 %% With `subscriber' in Meta, `ok' has a third element: the version of the last notice. With
 %% `nested', an error may come as `{?NESTED, Answer, Calls}', with what became of the callback's own
-%% calls. Earlier releases ignore both keys.
+%% calls.
 %%
 %% A call with a request `id' has `call => {Ref, Began, Timeout}', which is the same in all its
 %% copies; their `timeout' is the time that is left. `has_run': a server has told the caller so.
-%% Releases up to 0.8.0 ignore these two keys, and `await'.
 -define(REQUEST, '$quorate_server').
 -define(NESTED, '$quorate_nested').
 %% The tag of the messages for a server's outbox, and the key of its durable timer.

@@ -60,7 +60,7 @@
 -define(RECORD_SHARE, (2 * ?KIB)).
 -define(LONG_RECORDS_MAX, 8000).
 %% A timeline keeps this many writes. It appends fewer records, so that a chain that isn't long
-%% stays within the 256 that members of 0.6.0 read.
+%% stays within 256.
 -define(TIMELINE_WRITES, 100).
 -define(TIMELINE_RECORDS_MAX, 80).
 -define(TIMELINE_SIZE_DEFAULT_MIN, (256 * ?KIB)).
@@ -186,8 +186,7 @@ is_too_short(#history{is_long = false} = History) ->
 is_too_short(_) ->
     false.
 
-%% @doc Allows a large content thousands of records between two compactions. Members of 0.6.0 can't
-%% read such a chain, and its workers would copy the content for each record.
+%% @doc Allows a large content thousands of records between two compactions.
 -spec lengthen(history()) -> history().
 lengthen(History) -> History#history{is_long = true}.
 

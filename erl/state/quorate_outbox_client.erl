@@ -17,8 +17,7 @@
 -define(COUNT_MS, 2000).
 -define(LAST_SAVE_MS, 250).
 
-%% @doc Returns the message for a server. An earlier release takes it for a call with an expired
-%% request id, and answers `expired'; it would crash on a new kind of request.
+%% @doc Returns the message for a server. It has the form of a call, with a reserved request id.
 -spec request(Operation :: term(), Meta :: map()) -> term().
 request(Operation, Meta) -> {'$quorate_server', {call, Operation}, Meta#{id => {'$outbox', 0}}}.
 

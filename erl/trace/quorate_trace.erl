@@ -51,7 +51,7 @@ new() ->
     ok = quorate_trace_buffer:new(),
     put_config(?DEFAULTS, Counts, quorate_trace_context:find_otel()).
 
-%% @doc Takes the settings from the message `attached'. Members of earlier releases keep no spans.
+%% @doc Takes the settings from the message `attached'.
 -spec configure(term()) -> ok.
 configure(Attached) ->
     case {config(), Attached} of
@@ -98,7 +98,7 @@ take_counts() ->
 -spec current() -> context() | none.
 current() -> quorate_trace_context:current(otel()).
 
-%% @doc Adds a context to what a server or a task gets. Earlier releases ignore `tracestate'.
+%% @doc Adds a context to what a server or a task gets.
 -spec pass_on(context() | none, map()) -> map().
 pass_on(none, Meta) ->
     Meta;

@@ -16,9 +16,7 @@ prepare() {
     cp -a "$top/_build/prod" _build
     [ ! -d "$top/_build/test" ] || cp -a "$top/_build/test" _build
     # The copy has no history from which a suite's earlier release could be built.
-    for release in 0.5 0.6.0 0.10.0 0.11.0 0.12.0; do
-        "$top/test/compat/upgrade/build" $release
-    done
+    "$top/test/compat/upgrade/build" "$("$top/test/compat/commit" --list | tail -n 1)"
     ln -s "$top"/_build/{c,upgrade} _build
     export QUORATE_PROGRAM=$copy/priv/quorate QUORATE_EBIN=$copy/_build/prod/lib/quorate/ebin
 }
@@ -74,9 +72,8 @@ try suspension_unseen erl/base/quorate_os.erl \
     quorate_os_SUITE held_clock_notices_a_suspension
 try lost_is_unsent erl/client/quorate_connection.erl 's/^\( *\)lost$/\1closed/' \
     quorate_call_SUITE a_lost_request_is_not_sent_again
-try batches_for_all erl/client/quorate_connection.erl \
-    's/hold, \[Member\]), none)/hold, [Member]), atomics:new(1, []))/' \
-    quorate_call_SUITE an_older_member_gets_each_call_alone
+try any_member_will_do erl/agent/quorate_agent_lease.erl 's/step({too_old, Member}, /step(tick, /' \
+    agent_lease_SUITE a_member_before_0_13_is_not_used
 try any_lease_grants erl/base/quorate_lease_end.erl 's/andalso Epoch > /andalso Epoch + 10 > /' \
     quorate_call_SUITE a_name_of_an_earlier_lease_is_refused
 try change_missed erl/cluster/quorate_merge_transfer.erl \

@@ -129,9 +129,6 @@ defmodule Quorate.Error do
   defp explain({:not_saved, :code_changed}),
     do: "the new state can't be saved, because the module's :vsn changed during the call"
 
-  defp explain({:not_saved, :unsupported}),
-    do: "the new state can't be saved: its options, timers or outbox need a newer cluster version"
-
   defp explain({:not_saved, why}), do: "the new state can't be saved: #{inspect(why)}"
 
   defp explain({:unsafe_reply, why}),

@@ -45,17 +45,12 @@ cast(Server, Request, Options) -> without_reply(request(Server, {cast, Request},
 delete(Server, Options) ->
     without_reply(request(Server, delete, Options)).
 
-%% @doc Makes a request to the outbox of a server (quorate_server_outbox_api). `unsupported': its
-%% worker has an earlier release.
+%% @doc Makes a request to the outbox of a server (quorate_server_outbox_api).
 -spec outbox(quorate_server_options:address(), term(), Creates :: boolean(), pos_integer()) ->
           {ok, term()} | {error, quorate_server:reason()}.
 outbox(#{module := Module} = Address, Operation, Creates, Ms) ->
-    case attempt(#call{address = Address, body = {outbox, Operation},
-                       meta = #{module => Module, create => Creates},
-                       until = quorate_deadline:in(Ms)}) of
-        {error, expired} -> {error, unsupported};
-        Answer -> Answer
-    end.
+    attempt(#call{address = Address, body = {outbox, Operation},
+                  meta = #{module => Module, create => Creates}, until = quorate_deadline:in(Ms)}).
 
 %% @doc Sends a cast on the node of its server, unless the mailbox is full.
 -spec deliver(pid(), term(), pos_integer()) -> {ok, {ok, ok}} | {error, term()}.

@@ -219,7 +219,7 @@ ask_owner(Node, Id) ->
 
 await_owner(Request, Ms) ->
     try quorate_remote:await(Request, Ms)
-    catch _:_ -> unknown % also a node of an earlier release
+    catch _:_ -> unknown
     end.
 
 %% Guesses the module from before a rename, which only the server's specification names. If a state

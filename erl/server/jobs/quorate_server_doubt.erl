@@ -130,7 +130,7 @@ put_canceled(Number, Fields, #server{data = #data{store = Store}} = Server) ->
 canceled(#{canceled := Jobs}) -> Jobs;
 canceled(_) -> #{}.
 
-%% A worker of 0.9.0 saves a step, and leaves its name in `open'.
+%% A step that 0.9.0 has saved still has its name in `open'.
 is_saved(Name, Job) ->
     is_map_key(Name, maps:get(steps, Job, #{}))
         orelse is_map_key(Name, maps:get(step_errors, Job, #{})).

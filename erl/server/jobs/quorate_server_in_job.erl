@@ -235,7 +235,5 @@ explain({outbox_full, _}) ->
     "quorate_server:work/1 lists the work that has to end first";
 explain({too_many_steps, _}) ->
     "a job has at most 10,000 steps; continue in a new job";
-explain({step_not_saved, _, unsupported}) ->
-    "steps need cluster version 6; finish the upgrade";
 explain({step_not_saved, _, _}) ->
     "the server can't save its state, and has logged why".

@@ -148,8 +148,8 @@ advance(Number, Outcome, #delivery{sender = Sender, epoch = Epoch}, Server) ->
     put_position(Sender, Position, quorate_server_batch:open(Server)).
 
 %% `busy': this server's outbox is full. The receipt names the servers that it waits for, so that
-%% the sender can see a cycle. A temporary error is not sent as `error', which a sender of an
-%% earlier release would count as an attempt.
+%% the sender can see a cycle. A temporary error is not sent as `error', which the sender
+%% counts as an attempt.
 failure(busy, Server) ->
     #{waits_for => quorate_server_sender:waits_for(Server)};
 failure(Reason, _) ->

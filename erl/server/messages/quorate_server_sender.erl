@@ -90,12 +90,7 @@ done(Key, Sent, {ok, {ok, #{last := Last, refused := IsRefused} = Receipt}}, Bef
             note_item(Key, Queue#{result => Reason}, Server);
         {false, #{waits_for := Ids}} -> wait_for(Key, Queue, Ids, Server);
         {false, #{postponed := Reason}} -> outage(Key, Queue, Reason, Server);
-        {false, #{error := Reason}} ->
-            %% A receiver of an earlier release reports errors that pass in this way too.
-            case quorate_server_errors:passes(Reason) of
-                true -> outage(Key, Queue, Reason, Server);
-                false -> count_attempt(Key, Queue, Reason, Server)
-            end;
+        {false, #{error := Reason}} -> count_attempt(Key, Queue, Reason, Server);
         {false, _} when Taken =:= [] -> outage(Key, Queue, busy, Server);
         {false, _} -> Server
     end;

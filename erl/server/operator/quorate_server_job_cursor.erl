@@ -7,8 +7,7 @@
 %%   of an action   JobId:15 Origin:1 Digest:16 ServerId
 %% '''
 %%
-%% Quorate 0.8.0 takes the first 32 bytes of any cursor for a job's id, and only compares them.
-%% `Origin' sorts after all hexadecimal digits, so that release finds the same position. Fifteen
+%% `Origin' sorts after all hexadecimal digits, so both kinds of cursors compare alike. Fifteen
 %% digits are enough to tell the jobs of one server apart.
 -module(quorate_server_job_cursor).
 

@@ -120,8 +120,8 @@ status(Before, Job) ->
 
 %% Internals: waits and signals
 
-%% The result of a wait is saved as a step. A worker of 0.8.0 doesn't write `passed', so a wait that
-%% was over at once is then recognized only if its signal has the same name.
+%% The result of a wait is saved as a step. Versions that 0.8.0 wrote lack `passed', so a wait
+%% that was over at once is then recognized only if its signal has the same name.
 wait(Name, _, #{passed := #{name := Its} = Wait}) when Its =:= Name -> Wait;
 wait(Name, #{wait := #{name := Its} = Wait}, _) when Its =:= Name -> Wait;
 wait(Name, _, #{signals := Signals}) when map_get(Name, Signals) =:= [] ->

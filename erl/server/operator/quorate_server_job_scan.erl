@@ -83,11 +83,6 @@ scan(#scan{query = Query, pages = Before, ending = Ending} = Scan, Reduce, Take,
             take(of_servers(Ids, Query), Scan#scan{pages = Pages}, Reduce, Take, Acc);
         done ->
             {ok, Ending#{next := undefined}, Acc};
-        %% Below cluster version 7 there are no marks.
-        {error, Reason} when Scan#scan.is_indexed, Reason =:= unsupported;
-                             Reason =:= {badarg, {unknown_option, failed_jobs}} ->
-            Pages = quorate_pagination:without(failed_jobs, Before),
-            scan(Scan#scan{pages = Pages, is_indexed = false}, Reduce, Take, Acc);
         {error, Reason} when Scan#scan.has_taken ->
             #{servers := {prefix, Prefix}} = Query,
             {ok, Ending#{errors := map_get(errors, Ending) ++ [{Prefix, Reason}]}, Acc};

@@ -68,7 +68,7 @@ signals(Job) ->
 %% A signal is stored as the result of its wait, `{ok, Value}'.
 without_ok(<<131, 104, 2, 119, 2, "ok", Value/binary>>) -> <<131, Value/binary>>.
 
-%% A worker of 0.7.0 doesn't write `raised'.
+%% A job that has failed under 0.7.0 lacks `raised'.
 failed_steps(#{at := failed, raised := Names, step_errors := Errors}, _) ->
     maps:keys(maps:with(Names, Errors));
 failed_steps(#{at := failed, error := Bytes, step_errors := _} = Job, Decode) ->

@@ -253,8 +253,6 @@ write(#server{code = Code, data = #data{state = State, requests = Requests} = Da
             quorate_server_telemetry:write(0, fun() -> {refused, Reason} end)
     end.
 
-explain(unsupported) ->
-    "unsupported; its options, timers or outbox need a newer cluster version: finish the upgrade";
 explain({exception, _, _, _} = Exception) ->
     ["save/1 has failed\n", quorate_server_callback:describe(Exception)];
 explain(Reason) ->

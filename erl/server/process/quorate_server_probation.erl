@@ -118,8 +118,7 @@ fire(Rounds, Ring, Before) ->
 count_due(#server{data = #data{store = Store}}) ->
     length(quorate_timers:due(quorate_server_table:now(), quorate_server_value:timers(Store))).
 
-%% The server starts even if this fails. After `store_unavailable' the log has the change, and
-%% members of 0.7.0 refuse the option.
+%% The server starts even if this fails. After `store_unavailable' the log has the change.
 set(Id, Mark) ->
     case quorate_client:repeatable(quorate, change_sandbox, [Id, #{unfinished_starts => Mark}],
                                    ?CALL_MS) of

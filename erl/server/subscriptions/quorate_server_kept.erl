@@ -165,7 +165,7 @@ append(Run, Log, refused, Store) ->
 %% repeats its earlier events, and so happens only once in a run.
 append(#{id := Id, epoch := Epoch} = Run, #log{skip = gap, bytes = Bytes} = Before, Event, Store) ->
     Log = Before#log{id = run_id(Epoch), skip = passed, size = byte_size(Bytes)},
-    ok = quorate_server_watchers:kept(Id, part(0, Bytes, Log), none),
+    ok = quorate_server_watchers:kept(Id, part(0, Bytes, Log)),
     append(Run, Log, Event, Store);
 append(#{id := Id} = Run, #log{bytes = Bytes, size = Size} = Before, Event, Full) ->
     Entry = <<(byte_size(Event)):32, Event/binary>>,
@@ -177,14 +177,14 @@ append(#{id := Id} = Run, #log{bytes = Bytes, size = Size} = Before, Event, Full
                        {true, Limit} -> ok = warn(Run, Limit), {Grown, 0};
                        {false, _} -> {Grown, 0}
                    end,
-    ok = quorate_server_watchers:kept(Id, (part(Size, Entry, Log))#{is_kept := Added > 0}, Event),
+    ok = quorate_server_watchers:kept(Id, (part(Size, Entry, Log))#{is_kept := Added > 0}),
     put_log(Id, key(Run), Log, Added, Store).
 
 run_id(Epoch) -> {Epoch, erlang:unique_integer([monotonic]), self()}.
 
 leave_gap(#{id := Id} = Run, #log{size = Size} = Before, Store) ->
     Log = Before#log{size = Size + 1},
-    ok = quorate_server_watchers:kept(Id, part(Size + 1, <<>>, Log), none),
+    ok = quorate_server_watchers:kept(Id, part(Size + 1, <<>>, Log)),
     put_log(Id, key(Run), Log, 0, Store).
 
 limit(_, Size, Cost, _) when Size + Cost > ?RUN_MAX -> {"one run", ?RUN_MAX};
@@ -224,7 +224,7 @@ close(Id, Key, Version, #store{ended = Ended, used = Used} = Store) ->
         #log{id = {_, Age, _}, status = open, size = Size, monitor = Monitor} = Open ->
             true = erlang:demonitor(Monitor, [flush]),
             Log = Open#log{status = {ended, Version}},
-            ok = quorate_server_watchers:kept(Id, part(Size, <<>>, Log), none),
+            ok = quorate_server_watchers:kept(Id, part(Size, <<>>, Log)),
             _ = erlang:send_after(?LINGER_MS, self(), {forget, Age}),
             Closed = put_log(Id, Key, Log, -cost(Log), Store),
             Closed#store{ended = gb_trees:insert(Age, {Id, Key}, Ended), used = Used};

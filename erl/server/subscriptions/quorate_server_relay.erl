@@ -140,7 +140,7 @@ release(Server) ->
     end.
 
 %% @doc After a reply: waits until the caller has the notice of this version, if it is a subscriber.
-%% A view that can't be made has no notice. `unknown': the server's node has an earlier release.
+%% A view that can't be made has no notice. `unknown': the reply has no version.
 -spec catch_up(quorate:id(), quorate:version() | unknown, quorate_deadline:deadline()) ->
           ok | {error, timeout}.
 catch_up(Id, Version, Until) ->

@@ -31,11 +31,8 @@ coverage(#{schedules := Count, faults := Faults} = Coverage) ->
          #{partial := {Done, Total}} ->
              ["the budget has ended after ", count(Count, "schedule"), ": all ", Complete, ", and ",
               io_lib:format("~b of ~b with ~b", [Done, Total, Faults + 1])];
-         #{extended := true} when Count =:= 1 -> ["the only schedule ", Complete, " passes"];
-         #{extended := true} -> ["all ", count(Count, "schedule"), " ", Complete, " pass"];
-         %% Tests written for earlier releases match these words.
-         #{} when Count =:= 1 -> ["the only schedule ", Complete, " holds"];
-         #{} -> ["all ", count(Count, "schedule"), " ", Complete, " hold"]
+         #{} when Count =:= 1 -> ["the only schedule ", Complete, " passes"];
+         #{} -> ["all ", count(Count, "schedule"), " ", Complete, " pass"]
      end,
      case Coverage of
          #{repeated := 0} -> "";

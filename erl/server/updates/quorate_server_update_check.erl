@@ -75,7 +75,7 @@ check_code(Nodes, Module, Change) ->
         #{} -> ok
     end.
 
-%% A worker without the module never loads its states. One of an earlier release lacks code/3.
+%% A worker without the module never loads its states.
 verdict({ok, Own}, Own) -> ok;
 verdict({ok, {error, {no_code, _}}}, _) -> ok;
 verdict({error, {erpc, _}}, _) -> unreachable;

@@ -24,7 +24,7 @@ add_to_info(Target, #{hints := Hints, timers := Timers, children := Children,
     Info#{hints := quorate_tree_losses:ranked(Hints ++ More),
           timers := [maps:remove(every, Timer) || #{} = Timer <- Timers]};
 add_to_info(_, Info) ->
-    Info. % of 0.9.0, or whatever an isolated tree has answered
+    Info. % whatever an isolated tree has answered
 
 -spec hints(Info :: map(), Spec :: map(), SandboxOptions :: term(), TreeOptions :: map()) ->
           [quorate_tree:problem()].

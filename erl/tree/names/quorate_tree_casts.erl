@@ -134,8 +134,7 @@ announce(Relays) ->
             ok;
         Missed ->
             logger:notice("quorate: casts of a tree that moves to ~0tp may overtake its earlier "
-                          "casts, because these nodes don't answer, or run a release before 0.11.0",
-                          [Missed])
+                          "casts, because these nodes don't answer", [Missed])
     end.
 
 watch(Relay) ->

@@ -292,8 +292,8 @@ answered({?TAG, {ok, Reply}}, Mail, Relay) ->
     Relay;
 answered({?TAG, retry}, Mail, #relay{queue = Queue} = Relay) ->
     close(Relay#relay{queue = [Mail | Queue]}); % closed/1 restores the order
-answered({?TAG, {stopped, Reply, IsFinal}}, Mail, #relay{stopped = Stopped} = Relay) ->
-    close(Relay#relay{stopped = [{Mail, Reply, IsFinal} | Stopped]});
+answered({?TAG, {stopped, Reply, true}}, Mail, #relay{stopped = Stopped} = Relay) ->
+    close(Relay#relay{stopped = [{Mail, {reply, Reply}} | Stopped]});
 %% `gen_server:stop/1' then waits for the exit of the pid that it has. A failure of a saved call
 %% would roll the tree back, so the save is a second request.
 answered({?TAG, {error, {ended, Why}}}, #mail{action = {stop, Reason}} = Mail, Relay)

@@ -13,7 +13,7 @@
 -include("quorate_tree_relay.hrl").
 
 %% A call that waits until the members know what has become of its tree.
--type stopped() :: {#mail{}, Reply :: term(), IsFinal :: boolean()} | {#mail{}, unanswered}.
+-type stopped() :: {#mail{}, {reply, term()} | unanswered}.
 
 -define(LOG_MS, 60000).
 %% A queue may have this size however little memory is free.
@@ -78,8 +78,7 @@ lose(Mails, Reason, Id) ->
 -spec settle(stopped(), deleted | kept, quorate:id()) -> ok.
 settle({Mail, unanswered}, deleted, Id) -> fail(Mail, not_found, Id);
 settle({Mail, unanswered}, kept, Id) -> fail(Mail, {ended, exited}, Id);
-settle({Mail, Reply, IsFinal}, Fate, _) when IsFinal; Fate =:= deleted -> answer(Mail, Reply);
-settle({Mail, _, _}, kept, Id) -> fail(Mail, {ended, rolled_back}, Id).
+settle({Mail, {reply, Reply}}, _, _) -> answer(Mail, Reply).
 
 %% @doc Refuses the newest mail of a queue that is too large. A burst to a tree that is found within
 %% a tick is no reason for that. The oldest message stays, whatever its size.

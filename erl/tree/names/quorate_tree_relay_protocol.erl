@@ -2,8 +2,7 @@
 %% @private
 %% @doc The requests of a relay, and what the wrapper makes of them. Nodes of other releases
 %% exchange them, so their form must not change. Besides the results of any request, the answer can
-%% be `{stopped, Reply, IsFinal}': the root has stopped before a saved call could be saved. Only
-%% 0.10.0 sends `false', for a reply that holds only if the tree is deleted.
+%% be `{stopped, Reply, true}': the root has stopped before a saved call could be saved.
 -module(quorate_tree_relay_protocol).
 
 -export([request/4, to_call/3, is_saved/2, saves_stops/1, holder/1, child/1, pass/4]).

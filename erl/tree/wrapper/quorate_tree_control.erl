@@ -47,7 +47,7 @@
       | {roll_back, cause(), restart | leave} | restart. % ok, after the event `ending'
 -type effect() ::
         {ask, question()}
-      | {reply, #call{}, result() | retry | info | checkpoint | {stopped, term(), boolean()}}
+      | {reply, #call{}, result() | retry | info | checkpoint | {stopped, term(), true}}
       | {start, job(), IsIdle :: boolean()} | interrupt | keep_snapshot | {write, pos_integer()}
       | {forget, reference()} | {kill, pid()} | {count, crashed | call_failed}
       | {acknowledge, gen_server:from()} | thaw.

@@ -1,15 +1,18 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% Nodes of an earlier release with default settings, and so with embedded members, are restarted in
-%% the present version one after another. From 0.7.0 on they also go back, and up again.
+%% Nodes of the last release with default settings, and so with embedded members, are restarted in
+%% the present version one after another, go back, and go up again. Meanwhile the other nodes call
+%% servers.
 -module(embedded_upgrade_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
 -include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
 
--define(LAST_RELEASE, "0.12.0").
 -define(NAMES, ["anna", "bert", "cleo"]).
 -define(COUNTERS, [<<"counter ", (integer_to_binary(I))/binary>> || I <- lists:seq(1, 12)]).
+-define(TREES, [<<"tree 1">>, <<"tree 2">>, <<"tree 3">>]).
+-define(ROOMS, [<<"room 1">>, <<"room 2">>, <<"room 3">>]).
+-define(BUSY, ["busy 1", "busy 2", "busy 3"]).
 -define(LOCK, <<"lock">>).
 -define(SLEEPER, <<"sleeper">>).
 %% Above the size from which a state is stored outside LMDB.
@@ -20,8 +23,6 @@
 
 %% Without volumes, each node starts on an empty disk.
 -record(plan, {context :: quorate_ct:context(),
-               release :: string(),
-               version :: pos_integer(),
                names = ?NAMES :: [string()],
                has_volumes = true :: boolean(),
                settings = [] :: [{atom(), term()}]}).
@@ -30,24 +31,8 @@ suite() ->
     [{timetrap, {seconds, 400}}].
 
 all() ->
-    round_trips() ++ [{group, Group} || {Group, _, _} <- groups()]
-        ++ [a_hold_outlasts_empty_disks, from_0_3, keep_size_acts_as_stay].
-
-groups() ->
-    [{Group, [], round_trips()}
-     || Group <- [from_0_11_0, from_0_10_0, from_0_9_0, from_0_8_0, from_0_7_0]].
-
-round_trips() ->
     [with_volumes, without_volumes, two_nodes_with_postgres_failover,
      one_node_with_postgres_failover].
-
-init_per_group(from_0_11_0, Config) -> [{release, "0.11.0"} | Config];
-init_per_group(from_0_10_0, Config) -> [{release, "0.10.0"} | Config];
-init_per_group(from_0_9_0, Config) -> [{release, "0.9.0"} | Config];
-init_per_group(from_0_8_0, Config) -> [{release, "0.8.0"} | Config];
-init_per_group(from_0_7_0, Config) -> [{release, "0.7.0"} | Config].
-
-end_per_group(_, _) -> ok.
 
 init_per_testcase(Case, Config) when Case =:= two_nodes_with_postgres_failover;
                                      Case =:= one_node_with_postgres_failover ->
@@ -67,101 +52,70 @@ two_nodes_with_postgres_failover(Config) -> up_back_and_up(failover(["anna", "be
 %% Each restart is a takeover from a cluster of the other release.
 one_node_with_postgres_failover(Config) -> up_back_and_up(failover(["anna"], Config)).
 
-%% Each new node first forms a cluster of its own, whose version is above the held version.
-a_hold_outlasts_empty_disks(Config) ->
-    Plan = plan("0.6.0", Config),
-    Held = hold(Plan, roll(Plan, new, ["anna"], first_cluster(Plan))),
-    Upgraded = roll(Plan#plan{has_volumes = false}, new, ["bert", "cleo"], Held),
-    {Nodes, _} = roll(Plan, old, ?NAMES, Upgraded),
-    ?assertEqual([6], versions(Nodes)).
-
-from_0_3(Config) ->
-    Plan = plan("0.3", Config),
-    finish(Plan, roll(Plan, new, ?NAMES, first_cluster(Plan))).
-
-%% Beside a member of 0.8.0 nothing is handed over, although a standby runs.
-keep_size_acts_as_stay(Config) ->
-    Plan = plan("0.8.0", Config),
-    Keeping = Plan#plan{settings = [{on_stop, keep_size}]},
-    {[Old | _] = Voters, Count} = roll(Keeping, new, ["anna", "bert"], first_cluster(Plan)),
-    Standby = start(Keeping, new, "dora"),
-    ok = join(Voters ++ [Standby]),
-    ok = ct_fleet:await_members(Old, Voters, [Standby]),
-    Left = stop(Plan, "bert", stop(Plan, "anna", Voters ++ [Standby])),
-    ?awaitMatch(false, quorate_ct:call(Old, quorate, has_quorum, [])),
-    Again = [start(Keeping, new, Name) || Name <- ["anna", "bert"]],
-    ok = join(Left ++ Again),
-    ok = ct_fleet:await_members(Old, Voters, [Standby]),
-    _ = count(Plan, [Old], Count).
-
-plan(Config) -> plan(proplists:get_value(release, Config, ?LAST_RELEASE), Config).
-
-plan(Release, Config) ->
-    #plan{context = ?config(context, Config), release = Release, version = version(Release)}.
-
-version("0.3") -> 3;
-version("0.6.0") -> 6;
-version("0.12.0") -> 8;
-version(_) -> 7.
+plan(Config) -> #plan{context = ?config(context, Config)}.
 
 failover(Names, Config) ->
     (plan(Config))#plan{names = Names, has_volumes = false, settings = [{postgres_failover, true}]}.
 
-up_back_and_up(#plan{names = [First | Others] = Names, version = Version} = Plan) ->
-    Held = hold(Plan, roll(Plan, new, [First], first_cluster(Plan))),
-    ?assertMatch({0, _, _}, ct_fleet:cli(Plan#plan.context, lists:last(element(1, Held)),
+up_back_and_up(#plan{names = [First | Others] = Names} = Plan) ->
+    {Mixed, _} = Begun = roll(Plan, new, [First], first_cluster(Plan)),
+    ?assertMatch({0, _, _}, ct_fleet:cli(Plan#plan.context, lists:last(Mixed),
                                          ["wait", "--for", "starts"])),
-    {Nodes, _} = Back = roll(Plan, old, Names, roll(Plan, new, Others, Held)),
-    ?assertEqual([Version], versions(Nodes)),
-    {[Node | _], _} = Upgraded = roll(Plan, new, Names, Back),
-    ?assertMatch(#{held := false}, ask(Node, release_cluster_version)),
-    finish(Plan, Upgraded).
+    Back = roll(Plan, old, Names, roll(Plan, new, Others, Begun)),
+    finish(Plan, roll(Plan, new, Names, Back)).
 
 %% A cluster is {Nodes, Count}: its nodes, the latest last, and the value of all counters.
-first_cluster(#plan{names = Names, version = Version} = Plan) ->
+first_cluster(#plan{names = Names} = Plan) ->
     [First | _] = Nodes = [start(Plan, old, Name) || Name <- Names],
     ok = join(Nodes),
-    ?assertEqual([Version], versions(Nodes)),
     _ = [{ok, _} = quorate_ct:call(First, quorate, create_sandbox, [Id, ct_counter:spec()])
          || Id <- ?COUNTERS],
     ok = put_to_sleep(First),
-    lists:foreach(fun(Id) -> ok = create_tree(First, Id) end, trees(Plan)),
-    lists:foreach(fun(Id) -> ok = create_room(First, Id) end, rooms(Plan)),
-    {Nodes, count(Plan, Nodes, 0)}.
-
-%% Releases with the same cluster version need no hold. A single node can't have one here, because
-%% its takeover has begun a new cluster with the newest version.
-hold(#plan{version = Version}, {Nodes, _} = Cluster) ->
-    Answer = ask(lists:last(Nodes), hold_cluster_version),
-    case Version =:= ?NEWEST_VERSION orelse length(Nodes) =:= 1 of
-        true -> ?assertEqual({error, already_raised}, Answer);
-        false -> ?assertMatch(#{hold_committed := true}, Answer)
-    end,
-    Cluster.
+    lists:foreach(fun(Id) -> ok = create_tree(First, Id) end, ?TREES),
+    lists:foreach(fun(Id) -> ok = create_room(First, Id) end, ?ROOMS),
+    {Nodes, count(Nodes, 0)}.
 
 roll(Plan, Release, Names, Cluster) ->
     lists:foldl(fun(Name, {Nodes, Before}) ->
-        Next = stop(Plan, Name, Nodes) ++ [start(Plan, Release, Name)],
-        ok = join(Next),
-        ok = check_directories(Plan, Next),
-        {Next, count(Plan, Next, Before)}
+        Next = under_load([Node || #{name := Other} = Node <- Nodes, Other =/= Name], fun() ->
+            Restarted = stop(Plan, Name, Nodes) ++ [start(Plan, Release, Name)],
+            ok = join(Restarted),
+            Restarted
+        end),
+        {Next, count(Next, Before)}
     end, Cluster, Names).
+
+%% Each of the callers keeps some servers busy. No call may fail, get lost, or run twice.
+under_load([], Restart) ->
+    Restart();
+under_load([First | _] = Callers, Restart) ->
+    Get = fun(Key) -> quorate_ct:call(First, upgrade_server, call, [Key, get, make_ref()]) end,
+    Before = [{Key, element(1, Get(Key))} || Key <- ?BUSY],
+    Loads = [{Key, Caller, quorate_ct:call(Caller, upgrade_server, start_load, [Key])}
+             || Caller <- Callers, Key <- ?BUSY],
+    Result = Restart(),
+    Replies = [{Key, Reply} || {Key, Caller, Load} <- Loads,
+                               Reply <- quorate_ct:call(Caller, upgrade_server, stop_load, [Load])],
+    _ = [begin
+             Counts = lists:sort(proplists:get_all_values(Key, Replies)),
+             Last = lists:last(Counts),
+             ?assertEqual({Key, lists:seq(Calls + 1, Last)}, {Key, Counts}),
+             ?awaitMatch({Last, Last}, Get(Key))
+         end || {Key, Calls} <- Before],
+    Result.
 
 %% A node that is new to the cluster reads what the earlier release wrote.
 finish(Plan, {Nodes, Count}) ->
     true = quorate_ct:await(raised, fun() -> versions(Nodes) =:= [?NEWEST_VERSION] end, ?WAIT_MS),
     Fresh = start(Plan, new, "dora"),
     ok = join(Nodes ++ [Fresh]),
-    _ = count(Plan, [Fresh | Nodes], Count),
+    _ = count([Fresh | Nodes], Count),
     ?assertEqual({ok, ?BIG}, quorate_ct:call(Fresh, quorate, call, [?SLEEPER, get, ?WAIT_MS])).
 
-start(#plan{context = Context, settings = Settings, release = Old}, Release, Name) ->
-    Ebin = upgrade_release:path(Old, "ebin"),
-    Options = case Release of
-                  old -> #{ebin => Ebin};
-                  new -> #{}
-              end,
-    ct_nodes:run_application(ct_nodes:boot(Context, Name, Options), Settings).
+start(#plan{context = Context, settings = Settings}, old, Name) ->
+    ct_nodes:run_application(upgrade_release:boot(Context, Name), Settings);
+start(#plan{context = Context, settings = Settings}, new, Name) ->
+    ct_nodes:run_application(ct_nodes:boot(Context, Name, #{}), Settings).
 
 %% Returns the other nodes.
 stop(Plan, Name, Nodes) ->
@@ -194,32 +148,11 @@ join([First | _] = Nodes) ->
         _ -> lists:foreach(fun(Node) -> true = ct_database:await_readiness(Node, ok) end, Nodes)
     end.
 
-%% An election would reset a wrong version in a directory, and so hide it from a later rollback.
-check_directories(#plan{version = Version} = Plan, [First | _] = Nodes) ->
-    case ask(First, cluster_version) of
-        #{held := true} ->
-            ?assertEqual([], [Name || #{name := Name} <- Nodes,
-                                      saved_version(home(Plan, Name)) > Version]);
-        #{held := false} ->
-            ok
-    end.
-
-saved_version(Home) ->
-    [File] = [Path || Path <- filelib:wildcard(Home ++ "/**/identity"),
-                      string:find(Path, "/before-") =:= nomatch],
-    {ok, Text} = file:read_file(File),
-    {match, [Version]} =
-        re:run(Text, "^cluster_version (\\d+)$", [multiline, {capture, [1], binary}]),
-    binary_to_integer(Version).
-
 versions(Nodes) ->
     lists:usort([maps:get(cluster_version, quorate_ct:call(Node, quorate, status, []))
                  || Node <- Nodes]).
 
-ask(Node, Function) -> ct_database:ask(Node, quorum_manager, Function, []).
-
-%% A sandbox that is falling asleep restarts if its worker loses the lease. Up to 0.9.0 it also does
-%% if the worker changes its member, as a node that has just joined does.
+%% A sandbox that is falling asleep restarts if its worker loses the lease.
 put_to_sleep(Node) ->
     {ok, _} = quorate_ct:call(Node, quorate, create_sandbox,
                               [?SLEEPER, ct_counter:spec(), #{checkpoint => #{interval => 60000}}]),
@@ -240,16 +173,6 @@ fill_and_sleep(Node, Pid) ->
             exit:_ -> has_exited
         end
     end).
-
-trees(Plan) -> [Id || is_since(9, Plan), Id <- [<<"tree 1">>, <<"tree 2">>, <<"tree 3">>]].
-
-rooms(Plan) -> [Id || is_since(11, Plan), Id <- [<<"room 1">>, <<"room 2">>, <<"room 3">>]].
-
-locks(Plan) -> [?LOCK || is_since(12, Plan)].
-
-is_since(Minor, #plan{release = Release}) ->
-    ["0", Own | _] = string:lexemes(Release, "."),
-    list_to_integer(Own) >= Minor.
 
 %% Returns the number in a lock's state, after adding one to it.
 add_under_lock(Node, Id) ->
@@ -290,15 +213,15 @@ create_tree(Node, Id) ->
     end).
 
 %% Each node adds one to each counter, which must answer exactly the next number.
-count(Plan, Nodes, Before) ->
+count(Nodes, Before) ->
     lists:foldl(fun(Node, Count) ->
         _ = [?assertEqual({Id, {ok, {ok, Count + 1}}},
                           {Id, quorate_ct:call(Node, quorate, call, [Id, add, 30000])})
              || Id <- ?COUNTERS],
         _ = [?assertEqual({Child, {ok, Count + 1}},
                           {Child, quorate_ct:call(Node, quorate, call, [Child, add, ?SAVED])})
-             || Id <- trees(Plan), Child <- [{Id, static}, {Id, nested}, {Id, dynamic}]],
-        _ = [?assertEqual({Id, Count + 1}, {Id, take_turn(Node, Id)}) || Id <- rooms(Plan)],
-        _ = [?assertEqual({Id, Count + 1}, {Id, add_under_lock(Node, Id)}) || Id <- locks(Plan)],
+             || Id <- ?TREES, Child <- [{Id, static}, {Id, nested}, {Id, dynamic}]],
+        _ = [?assertEqual({Id, Count + 1}, {Id, take_turn(Node, Id)}) || Id <- ?ROOMS],
+        ?assertEqual(Count + 1, add_under_lock(Node, ?LOCK)),
         Count + 1
     end, Before, Nodes).

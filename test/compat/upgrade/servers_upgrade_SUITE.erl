@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% Three nodes of a release are upgraded one after another, while servers with request ids, timers
-%% and history are called. One node goes back and forward again. Two more workers, one of each
-%% version, make the calls and run servers too.
+%% Three nodes of the last release are upgraded one after another, while servers with request ids,
+%% timers and history are called, and others are evicted. One node goes back and forward again. Two
+%% more workers, one of each version, make the calls and run servers too.
 -module(servers_upgrade_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
@@ -13,16 +13,13 @@
 %% It sleeps with a timer when a node is restarted.
 -define(SLEEPER, "sleeper").
 -define(WAIT_MS, 90000).
-
-%% `cold': keys that are evicted at each restart. `settings' are those of the three nodes.
--record(plan, {context :: term(), release :: string(), version :: pos_integer(),
-               settings = [] :: [{atom(), term()}], cold = [] :: [string()]}).
+-define(SETTINGS, [{settings, #{sleeping_max => 0}}]).
 
 suite() ->
     [{timetrap, {seconds, 600}}].
 
 all() ->
-    [from_0_4, from_0_5, from_0_6_0].
+    [forward_back_and_forward].
 
 init_per_testcase(Case, Config) ->
     [{context, quorate_ct:start(Case)} | Config].
@@ -30,25 +27,13 @@ init_per_testcase(Case, Config) ->
 end_per_testcase(_, Config) ->
     quorate_ct:stop(?config(context, Config), ?config(priv_dir, Config)).
 
-from_0_4(Config) ->
-    forward_back_and_forward(#plan{context = ?config(context, Config), release = "0.4",
-                                   version = 4}).
-
-from_0_5(Config) -> with_eviction("0.5", 5, Config).
-
-from_0_6_0(Config) -> with_eviction("0.6.0", 6, Config).
-
-with_eviction(Release, Version, Config) ->
-    forward_back_and_forward(#plan{context = ?config(context, Config), release = Release,
-                                   version = Version,
-                                   settings = [{settings, #{sleeping_max => 0}}],
-                                   cold = [lists:concat(["cold ", N]) || N <- lists:seq(1, 12)]}).
-
-forward_back_and_forward(#plan{version = Released, settings = Settings, cold = Cold} = Plan) ->
-    Nodes = [start(Plan, Name, old, Settings) || Name <- ["anna", "bert", "cleo"]],
+forward_back_and_forward(Config) ->
+    Context = ?config(context, Config),
+    Cold = [lists:concat(["cold ", N]) || N <- lists:seq(1, 12)],
+    Nodes = [start(Context, Name, old, ?SETTINGS) || Name <- ["anna", "bert", "cleo"]],
     ok = join(Nodes, []),
     Members = [ct_nodes:own_member(Node) || #{node := Node} <- Nodes],
-    [Old, New] = Callers = [start(Plan, Name, Version, [{member, {existing, Members}}])
+    [Old, New] = Callers = [start(Context, Name, Version, [{member, {existing, Members}}])
                             || {Name, Version} <- [{"olga", old}, {"nina", new}]],
     ok = join(Nodes, Callers),
     Loads = [{Caller, Key, quorate_ct:call(Caller, upgrade_server, start_load, [Key])}
@@ -58,20 +43,14 @@ forward_back_and_forward(#plan{version = Released, settings = Settings, cold = C
     {_, Diary} = lists:foldl(fun({Round, {Name, Version}}, {Before, Written}) ->
         Entry = write(Round, Old),
         ok = evict(New, Cold),
-        [Restarted | _] = After = restart(Plan, Name, Version, Before, Callers),
+        [Restarted | _] = After = restart(Context, Name, Version, Before, Callers),
         ok = wake(Round, Callers, Cold),
-        _ = [#{held := true} = anna(New, hold_cluster_version) || Name =:= "anna"],
         ok = move(New, [Restarted | Callers], Round),
         ok = await_progress(Loads),
         _ = [ok = is_kept(Caller, Written ++ [Entry]) || Caller <- Callers],
         {After, Written ++ [Entry]}
     end, {Nodes, []}, lists:enumerate(Steps)),
     ok = evict(New, Cold),
-    #{version := Released, known := Newest} = anna(New, cluster_version),
-    #{held := false} = anna(New, release_cluster_version),
-    true = quorate_ct:await(raised, fun() ->
-        map_get(version, anna(New, cluster_version)) =:= Newest
-    end, ?WAIT_MS),
     ok = await_progress(Loads),
     ok = each_call_counts_once(Loads, Callers),
     _ = [?assertEqual({1 + min(N - 1, length(Steps)), 0}, call(Old, Key, get, last))
@@ -83,10 +62,10 @@ forward_back_and_forward(#plan{version = Released, settings = Settings, cold = C
 
 %% Nodes
 
-start(#plan{context = Context, release = Release}, Name, Version, Settings) ->
-    Ebin = upgrade_release:path(Release, "ebin"),
-    Options = maps:from_list([{ebin, Ebin} || Version =:= old]),
-    ct_nodes:run_application(ct_nodes:boot(Context, Name, Options), Settings).
+start(Context, Name, old, Settings) ->
+    ct_nodes:run_application(upgrade_release:boot(Context, Name), Settings);
+start(Context, Name, new, Settings) ->
+    ct_nodes:run_application(ct_nodes:boot(Context, Name, #{}), Settings).
 
 join([First | _] = Nodes, Callers) ->
     ok = ct_nodes:connect(Nodes ++ Callers),
@@ -100,26 +79,15 @@ join([First | _] = Nodes, Callers) ->
     ok.
 
 %% The restarted node is the first of the result.
-restart(#plan{settings = Settings} = Plan, Name, Version, Nodes, Callers) ->
+restart(Context, Name, Version, Nodes, Callers) ->
     {[#{peer := Peer} = Node], Others} =
         lists:partition(fun(#{name := N}) -> N =:= Name end, Nodes),
     Ref = monitor(process, Peer),
     ok = quorate_ct:call(Node, init, stop, []),
     receive {'DOWN', Ref, process, Peer, _} -> ok end,
-    Restarted = start(Plan, Name, Version, Settings),
+    Restarted = start(Context, Name, Version, ?SETTINGS),
     ok = join(Others ++ [Restarted], Callers),
     [Restarted | Others].
-
-%% A function of `quorum_manager' on the member that holds the version.
-anna(#{node := Node} = Caller, Function) ->
-    [_, Host] = string:split(atom_to_list(Node), "@"),
-    Member = ct_nodes:own_member(list_to_atom("anna@" ++ Host)),
-    quorate_ct:await(Function, fun() ->
-        case quorate_ct:call(Caller, rpc, call, [Member, quorum_manager, Function, [], 10000]) of
-            #{} = Answer -> {true, Answer};
-            _ -> false
-        end
-    end, ?WAIT_MS).
 
 %% Servers
 
@@ -150,8 +118,6 @@ sleep(Caller, Key) ->
         quorate_ct:call(Caller, quorate, sleep, [Id])
     end).
 
-evict(_, []) ->
-    ok;
 evict(Caller, Cold) ->
     _ = [true = await_asleep(Caller, Key) || Key <- Cold],
     true = quorate_ct:await(evicted, fun() ->
@@ -194,14 +160,14 @@ await_progress(Loads) ->
     ok.
 
 each_call_counts_once(Loads, [Old, New]) ->
-    Stopped = [{Key, Node, quorate_ct:call(Caller, upgrade_server, stop_load, [Load])}
-               || {#{node := Node} = Caller, Key, Load} <- Loads],
+    Stopped = [{Key, Load, quorate_ct:call(Caller, upgrade_server, stop_load, [Load])}
+               || {Caller, Key, Load} <- Loads],
     _ = [begin
              All = lists:sort(lists:append([Replies || {K, _, Replies} <- Stopped, K =:= Key])),
              ct:log("~s has answered ~b calls", [Key, length(All)]),
              ?assertEqual(lists:seq(1, length(All)), All),
-             _ = [?assertEqual(Reply, call(Caller, Key, {add, 100}, {Node, 1}))
-                  || {K, Node, [Reply | _]} <- Stopped, K =:= Key, Caller <- [Old, New]],
+             _ = [?assertEqual(Reply, call(Caller, Key, {add, 100}, {Load, 1}))
+                  || {K, Load, [Reply | _]} <- Stopped, K =:= Key, Caller <- [Old, New]],
              await_timers(New, Key, length(All))
          end || Key <- ?BUSY],
     ok.

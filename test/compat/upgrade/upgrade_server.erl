@@ -45,7 +45,7 @@ start_load(Key) ->
 %% The number of replies so far.
 progress(Load) -> length(ask(Load, replies)).
 
-%% The replies, the oldest first. That of the Nth call has the request id {node(), N}.
+%% The replies, the oldest first. That of the Nth call has the request id {Load, N}.
 stop_load(Load) -> ask(Load, stop).
 
 ask(Load, What) ->
@@ -61,7 +61,7 @@ load(Key, Replies) ->
             From ! {self(), {ok, lists:reverse(Replies)}},
             What =:= stop orelse load(Key, Replies);
         next ->
-            Reply = call(Key, {add, 100}, {node(), length(Replies) + 1}),
+            Reply = call(Key, {add, 100}, {self(), length(Replies) + 1}),
             _ = erlang:send_after(?PAUSE_MS, self(), next),
             load(Key, [Reply | Replies])
     end.

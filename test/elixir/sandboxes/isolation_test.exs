@@ -144,9 +144,6 @@ defmodule Quorate.IsolationTest do
       end)
 
     assert kept == ""
-
-    # As a worker of an earlier release has it.
-    :sys.replace_state(:quorate_server_reporter, &put_elem(&1, 3, [{{group, id}, "4111"}]))
     params = %{"id" => id, "worker" => "#{node()}", "group" => "#{group}"}
     assert Quorate.Dashboard.States.get("message", params) == {:ok, %{message: ""}}
     assert Quorate.stop_sandbox(id) == :ok

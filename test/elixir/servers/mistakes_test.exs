@@ -80,51 +80,9 @@ defmodule Quorate.MistakesTest do
     def handle_call(_request, _from, state), do: {:reply, :ok, state}
   end
 
-  # A handler for :logger, since another process logs the warning.
-  def log(%{msg: {format, arguments}}, %{config: test}) when is_list(format),
-    do: send(test, {:logged, to_string(:io_lib.format(format, arguments))})
-
-  def log(_event, _config), do: :ok
-
-  test "a module's own options/0 is ignored with one warning" do
-    :ok = :logger.add_handler(:own_options, __MODULE__, %{level: :warning, config: self()})
-    on_exit(fn -> :logger.remove_handler(:own_options) end)
+  test "a module's own options/0 is ignored" do
     assert Menu.call!(1, :get, @ms) == :ok
-
-    1..20
-    |> Task.async_stream(&Renamed.call!(&1, :get, @ms), max_concurrency: 20, timeout: @ms)
-    |> Stream.run()
-
-    assert_receive {:logged, "quorate: servers of Quorate.MistakesTest.Renamed" <> text}, @ms
-    assert text =~ ~r/"present-name".*"former-name"/
     assert Quorate.Server.id({Renamed, 1}) =~ "present-name/1"
-    Renamed.call!(21, :get, @ms)
-    refute_received {:logged, "quorate: servers of Quorate.MistakesTest.Renamed" <> _}
-  end
-
-  test "a module may be unloaded before its options/0 is compared" do
-    {:module, module, _, _} =
-      defmodule Unloaded do
-        @moduledoc false
-        def __quorate_options__, do: []
-        def options, do: []
-      end
-
-    # The comparison begins with a lock.
-    :ok = :sys.suspend(:global_name_server)
-    :erlang.trace(self(), true, [:procs, :set_on_spawn, tracer: forwarder(self())])
-    :ok = :quorate_server_warnings.of_module(module, %{})
-    :erlang.trace(self(), false, [:all])
-    true = :code.delete(module)
-    :ok = :sys.resume(:global_name_server)
-    assert_receive {:exited, reason}, @ms
-    assert reason == :normal
-  end
-
-  defp forwarder(test) do
-    spawn_link(fn ->
-      receive do: ({:trace, _, :exit, reason} -> send(test, {:exited, reason}))
-    end)
   end
 
   test "the time 0 is no mistake" do

@@ -11,9 +11,8 @@
 -define(CALLERS, 20).
 
 all() ->
-    [a_lost_request_is_not_sent_again, an_older_member_gets_each_call_alone,
-     a_name_of_an_earlier_lease_is_refused, an_older_member_gets_no_timeout,
-     an_older_member_lists_by_prefix, a_lost_write_may_have_happened,
+    [a_lost_request_is_not_sent_again, a_name_of_an_earlier_lease_is_refused,
+     a_long_timeout_goes_to_the_member, a_lost_write_may_have_happened,
      answers_come_before_the_loss].
 
 init_per_suite(Config) ->
@@ -38,11 +37,7 @@ end_per_testcase(_, Config) ->
 a_lost_request_is_not_sent_again(Config) ->
     [#{node := Node, pid := Pid} = First, Second] = ?config(doubles, Config),
     ok = quorate_member_double:set(Second, #{answer => fun(_, _, _) -> again end}),
-    [{Probe, _}] = probe(First),
-    ok = gen_server:reply(Probe, <<"version">>),
-    true = quorate_ct:await(shared, fun() ->
-        element(2, quorate_node_table:connection(Node)) =/= none
-    end),
+    connect(First),
     ok = quorate_member_double:set(First, #{answer => fun(_, _, _) -> timer:sleep(infinity) end}),
     %% Otherwise the connection may keep up with the callers, and send each call alone.
     {Connection, _} = quorate_node_table:connection(Node),
@@ -60,8 +55,7 @@ a_lost_request_is_not_sent_again(Config) ->
 
 answers_come_before_the_loss(Config) ->
     [#{node := Node} = First, _] = ?config(doubles, Config),
-    [{Probe, _}] = probe(First),
-    ok = gen_server:reply(Probe, <<"version">>),
+    connect(First),
     Callers = ct_batches:send(Node, [fun() -> quorate:stop_sandbox(Id) end || Id <- [a, b, c]]),
     [{answers_to, Connection}, {{_, [[alias | A] | _]}, _}, _, {{_, [[alias | C] | _]}, _}] =
         receive {double, Node, {calls, Calls}} -> Calls end,
@@ -83,38 +77,11 @@ a_lost_write_may_have_happened(Config) ->
     ?assertEqual({error, timeout}, Write()),
     ?assertEqual({error, no_member}, quorate_ct:retry(unsent, [timeout], Write)).
 
-%% It would never answer those that come together.
-an_older_member_gets_each_call_alone(Config) ->
-    [First, _] = ?config(doubles, Config),
-    [_] = probe(First),
-    ok = quorate_member_double:set(First, #{answer => fun(_, _, _) -> timer:sleep(5) end}),
-    ?assertEqual([ok], answers(callers())).
-
-an_older_member_gets_no_timeout(Config) ->
+a_long_timeout_goes_to_the_member(Config) ->
     [First, _] = ?config(doubles, Config),
     ok = quorate_member_double:set(First, #{answer => fun(_, _, Args) -> Args end}),
     ?assertEqual([<<"a">>], quorate:recover_state(<<"a">>, 5000)),
-    ?assertEqual([<<"a">>, #{timeout => 9000}], quorate:recover_state(<<"a">>, 9000)),
-    Older = fun(M, F, [_, _]) -> {error, {undef, {M, F, 2}}}; (_, _, Args) -> Args end,
-    ok = quorate_member_double:set(First, #{answer => Older}),
-    ?assertEqual([<<"a">>], quorate:recover_state(<<"a">>, 9000)).
-
-an_older_member_lists_by_prefix(Config) ->
-    [First, _] = ?config(doubles, Config),
-    Ids = [<<"a">>, <<"a", 0>>, <<"a.", 255, 255>>, <<"a/">>, <<"a/1">>, <<"a/2">>, <<"a0">>],
-    Older = fun(_, sandboxes, [#{prefix := _}]) -> {error, {badarg, {unknown_option, prefix}}};
-               (_, sandboxes, [Options]) ->
-                    After = maps:get('after', Options, <<>>),
-                    lists:sublist([#{id => Id} || Id <- Ids, Id > After], maps:get(limit, Options))
-            end,
-    ok = quorate_member_double:set(First, #{answer => Older}),
-    List = fun(Options) -> [Id || #{id := Id} <- quorate:sandboxes(Options)] end,
-    ?assertEqual([<<"a/">>, <<"a/1">>, <<"a/2">>], List(#{prefix => "a/", limit => 9})),
-    ?assertEqual([<<"a/">>], List(#{prefix => <<"a/">>, limit => 1, 'after' => <<"a">>})),
-    ?assertEqual([<<"a/2">>], List(#{prefix => <<"a/">>, limit => 9, 'after' => <<"a/1">>})),
-    ?assertEqual([<<"a", 0>>], List(#{prefix => <<"a", 0>>, limit => 1})),
-    ?assertEqual(Ids, List(#{prefix => <<>>, limit => 9})),
-    ?assertEqual({error, {badarg, prefix}}, quorate:sandboxes(#{prefix => 1.5})).
+    ?assertEqual([<<"a">>, #{timeout => 9000}], quorate:recover_state(<<"a">>, 9000)).
 
 %% The cluster has freed it with that lease.
 a_name_of_an_earlier_lease_is_refused(Config) ->
@@ -131,11 +98,10 @@ a_name_of_an_earlier_lease_is_refused(Config) ->
     ?assertEqual(ok, quorate:unregister(11, self())).
 
 %% Internals
-
-%% The first answer opens the connection, which asks whether calls may come together.
-probe(#{node := Node}) ->
+%% The first answer opens the connection.
+connect(#{node := Node}) ->
     {error, not_found} = quorate:sandbox(<<"any">>),
-    receive {double, Node, {calls, Calls}} -> Calls after ?WAIT_MS -> ct:fail(no_probe) end.
+    true = quorate_ct:await(open, fun() -> quorate_node_table:connection(Node) =/= undefined end).
 
 callers() ->
     [spawn_monitor(fun() -> exit({answer, quorate:stop_sandbox(<<"any">>)}) end)

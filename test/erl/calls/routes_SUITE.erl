@@ -9,7 +9,7 @@
 -define(WAIT_MS, 30000).
 %% Of a session (quorate_routes.hrl).
 -define(UNTIL, 1).
--define(USED_AT, 4).
+-define(USED_AT, 3).
 
 suite() ->
     [{timetrap, {seconds, 90}}].

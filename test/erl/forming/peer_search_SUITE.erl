@@ -14,8 +14,8 @@
 suite() -> [{timetrap, {minutes, 2}}].
 
 all() ->
-    [settings, any_names, another_cookie, a_cluster_of_0_4,
-     a_restore_beside_another_cookie, a_cluster_without_a_majority, no_peer, dns_fails,
+    [settings, any_names, another_cookie, a_restore_beside_another_cookie,
+     a_cluster_without_a_majority, no_peer, dns_fails,
      a_dns_error_is_no_empty_answer,
      a_frozen_peer, wrong_answers, over_tls, an_adoption_waits_for_the_search].
 
@@ -86,15 +86,6 @@ another_cookie(Config) ->
     [ok = ct_fleet:stop(Nodes) || Nodes <- [[First, Second], [Old]]],
     _ = start(Config, "old", #{}, []),
     first_answer(start(Config, "newa", #{}, [?SOON]), Box).
-
-a_cluster_of_0_4(Config) ->
-    Release = #{ebin => upgrade_release:path("0.4", "ebin")},
-    Old = start(Config, "app-old", Release, []),
-    Foreign = start(Config, "foreign", Release, [{cluster, staging}]),
-    Box = ct_nodes:create(Old, box),
-    New = start(Config, "app-new", #{}, []),
-    ok = first_answer(New, Box),
-    ?assertEqual([], call(Foreign, erlang, nodes, [])).
 
 %% The member that refuses is standalone.
 a_restore_beside_another_cookie(Config) ->

@@ -4,45 +4,47 @@
 -include_lib("stdlib/include/assert.hrl").
 -compile([export_all, nowarn_export_all]).
 
+-import(quorate_merge, [decide/2]).
+
 all() ->
     [the_greater_number_goes, several_voters_stay, who_agreed_goes,
      who_waits_for_a_cluster_that_went_over, who_is_taken_in_by_none, members_of_one_name,
-     voters_win_then_data_then_age, an_earlier_release_does_not_merge_into_an_empty_cluster,
+     voters_win_then_data_then_age, no_data_goes_to_an_old_cluster,
      a_restored_cluster_stays_apart_from_a_recovered_one, the_wait_for_peers_is_bounded].
 
 the_greater_number_goes(_) ->
-    ?assertEqual(merges, quorate_merge:decide(look(<<2>>, #{}), look(<<1>>, #{}))),
-    ?assertEqual(stays, quorate_merge:decide(look(<<1>>, #{}), look(<<2>>, #{}))),
-    ?assertEqual(same, quorate_merge:decide(look(<<1>>, #{}), look(<<1>>, #{}))),
-    ?assertEqual(later, quorate_merge:decide(look(<<2>>, #{}), look(<<1>>, #{phase => stops}))).
+    ?assertEqual(merges, decide(look(<<2>>, #{}), look(<<1>>, #{}))),
+    ?assertEqual(stays, decide(look(<<1>>, #{}), look(<<2>>, #{}))),
+    ?assertEqual(same, decide(look(<<1>>, #{}), look(<<1>>, #{}))),
+    ?assertEqual(later, decide(look(<<2>>, #{}), look(<<1>>, #{phase => stops}))).
 
 several_voters_stay(_) ->
     Grown = #{has_grown => true},
-    ?assertEqual(merges, quorate_merge:decide(look(<<1>>, #{}), look(<<2>>, Grown))),
-    ?assertEqual(stays, quorate_merge:decide(look(<<2>>, Grown), look(<<1>>, #{}))),
-    ?assertEqual(apart, quorate_merge:decide(look(<<2>>, Grown), look(<<1>>, Grown))).
+    ?assertEqual(merges, decide(look(<<1>>, #{}), look(<<2>>, Grown))),
+    ?assertEqual(stays, decide(look(<<2>>, Grown), look(<<1>>, #{}))),
+    ?assertEqual(apart, decide(look(<<2>>, Grown), look(<<1>>, Grown))).
 
 %% The smaller number, too.
 who_agreed_goes(_) ->
     Agrees = look(<<1>>, #{has_grown => true, agreed => <<2>>}),
-    ?assertEqual(merges, quorate_merge:decide(Agrees, look(<<2>>, #{has_grown => true}))),
-    ?assertEqual(stays, quorate_merge:decide(look(<<2>>, #{has_grown => true}), Agrees)),
-    ?assertEqual(apart, quorate_merge:decide(Agrees, look(<<3>>, #{has_grown => true}))).
+    ?assertEqual(merges, decide(Agrees, look(<<2>>, #{has_grown => true}))),
+    ?assertEqual(stays, decide(look(<<2>>, #{has_grown => true}), Agrees)),
+    ?assertEqual(apart, decide(Agrees, look(<<3>>, #{has_grown => true}))).
 
 %% It has no log yet, so it knows neither a leader nor the version of its cluster. That one has
 %% nobody left who could take it in.
 who_waits_for_a_cluster_that_went_over(_) ->
     Waits = look(<<2>>, #{version => 1, leads => false, quorum => false}),
-    ?assertEqual(later, quorate_merge:decide(Waits, look(<<1>>, #{}))),
-    ?assertEqual(merges, quorate_merge:decide(Waits, look(<<1>>, #{wards => [{<<2>>, 7}]}))).
+    ?assertEqual(later, decide(Waits, look(<<1>>, #{}))),
+    ?assertEqual(merges, decide(Waits, look(<<1>>, #{wards => [{<<2>>, 7}]}))).
 
 %% It may know members that merged into another cluster before they took it in.
 who_is_taken_in_by_none(_) ->
     Waits = look(none, #{version => 1, leads => false, quorum => false}),
-    ?assertEqual(later, quorate_merge:decide(Waits, look(<<1>>, #{}))),
+    ?assertEqual(later, decide(Waits, look(<<1>>, #{}))),
     Stray = Waits#{stray => true},
-    ?assertEqual(merges, quorate_merge:decide(Stray, look(<<1>>, #{}))),
-    ?assertEqual(later, quorate_merge:decide(Stray, look(<<1>>, #{quorum => false}))).
+    ?assertEqual(merges, decide(Stray, look(<<1>>, #{}))),
+    ?assertEqual(later, decide(Stray, look(<<1>>, #{quorum => false}))).
 
 %% On two hosts, where each node would reach its own one.
 members_of_one_name(_) ->
@@ -62,13 +64,11 @@ voters_win_then_data_then_age(_) ->
     [?assertEqual({I, J, stays, merges}, {I, J, decide(Target, Source), decide(Source, Target)})
      || {I, Target} <- lists:enumerate(Ranked), {J, Source} <- lists:enumerate(Ranked), I < J].
 
-%% A node of that release decides by `awaits' and the id, as this release does for version 3.
-an_earlier_release_does_not_merge_into_an_empty_cluster(_) ->
-    Earlier = look(<<2>>, #{}),
-    Empty = new(<<1>>, #{has_data => false}),
-    ?assertEqual({stays, merges}, {decide(Earlier, Empty), decide(Empty, Earlier)}),
-    Used = new(<<1>>, #{}),
-    ?assertEqual({merges, stays}, {decide(Earlier, Used), decide(Used, Earlier)}).
+no_data_goes_to_an_old_cluster(_) ->
+    Old = new(<<1>>, #{version => 8, has_grown => true}),
+    ?assertEqual(later, decide(new(<<2>>, #{}), Old)),
+    ?assertEqual(merges, decide(new(<<2>>, #{has_data => false}), Old)),
+    ?assertEqual(later, decide(new(<<2>>, #{version => 8}), Old#{version := 9})).
 
 a_restored_cluster_stays_apart_from_a_recovered_one(_) ->
     Restored = new(<<1>>, #{ancestors => [<<2>>]}),
@@ -91,13 +91,10 @@ the_wait_for_peers_is_bounded(_) ->
     ?assertEqual(over, Step(false, false, 13000, Booting)),
     ?assertEqual(over, Step(true, false, 13000, quorate_bootstrap:caller_waits(Booting, 10000))).
 
-decide(Mine, Theirs) ->
-    quorate_merge:decide(Mine, quorate_merge:for_peers(Theirs)).
-
 new(Cluster, Others) ->
-    look(Cluster, maps:merge(#{version => 4, has_data => true, founders => none}, Others)).
+    look(Cluster, maps:merge(#{has_data => true, founders => none}, Others)).
 
 look(Cluster, Others) ->
-    maps:merge(#{cluster => Cluster, version => 3, phase => works, host => none, agreed => none,
+    maps:merge(#{cluster => Cluster, version => 9, phase => works, host => none, agreed => none,
                  attempt => 0, leads => true, has_grown => false, awaits => 0, stray => false,
                  quorum => true, leases => 0, epoch => 1, wards => [], identity => <<>>}, Others).

@@ -275,11 +275,11 @@ timers_for_a_server_without_them(Config) ->
         ?assertMatch({ok, [#{key := later, every := ?HOUR_MS}]},
                      quorate_server:timers({ct_reminder, 1})),
         {ok, _, Options} = quorate_chain_store:read(Id, 0, 30000),
-        ?assertMatch(#{timers := true, periodic_timers := true}, Options),
+        ?assertMatch(#{timers := true}, Options),
         ?assertEqual([apples], ct_server:saved(1))
     end).
 
-%% A read has created the server again. The options keep it from workers without such timers.
+%% A read has created the server again.
 a_periodic_timer_for_an_empty_server(Config) ->
     Server = {?MODULE, "empty"},
     Id = quorate_server:id(Server),
@@ -294,8 +294,7 @@ a_periodic_timer_for_an_empty_server(Config) ->
     end),
     #{<<"outcome">> := <<"replaced">>} = backup(["restore", "--sandbox", Id], Config),
     on(?config(old, Config), fun() ->
-        ?assertMatch({ok, _, #{periodic_timers := true, job_options := true}},
-                     quorate_chain_store:read(Id, 0, 30000)),
+        ?assertMatch({ok, _, #{timers := true}}, quorate_chain_store:read(Id, 0, 30000)),
         ?assertEqual([apples], saved(Server)),
         ok = quorate:stop_sandbox(Id)
     end).

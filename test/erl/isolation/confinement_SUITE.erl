@@ -22,7 +22,7 @@ suite() ->
 
 all() ->
     [forbidden_without_namespaces, forbidden_with_bubblewrap, ends_with_worker_lease_and_keeper,
-     workers_that_cannot_isolate, an_older_worker, in_a_cgroup, {group, otp27}, {group, otp29}].
+     workers_that_cannot_isolate, in_a_cgroup, {group, otp27}, {group, otp29}].
 
 groups() ->
     [{Release, [], [on_another_release]} || Release <- [otp27, otp29]].
@@ -193,24 +193,6 @@ workers_that_cannot_isolate(Config) ->
         true = await(runs, fun() -> element(1, quorate:call(a, get)) =:= ok end),
         ?assertEqual(Node, ct_isolated:worker(a))
     end).
-
-an_older_worker(Config) ->
-    [Member] = ?config(members, Config),
-    Ebin = upgrade_release:path("0.3", "ebin"),
-    _ = attach(Config, quorate_ct:node(?config(context, Config), "older", #{ebin => Ebin}), []),
-    Ask = fun(Function, Args) ->
-                  quorate_ct:retry(Function, [no_quorum], fun() ->
-                      quorate_ct:ask(?config(client, Config), Member, Function, Args)
-                  end)
-          end,
-    Spec = {ct_isolated, start_link, []},
-    {ok, _} = Ask({quorate, create_sandbox}, [plain, Spec]),
-    ?assertMatch({error, {start_failed, {error, undef, [{quorate_isolated, _, _, _} | _]}}},
-                 quorate_ct:retry(version, [unsupported], fun() ->
-                     Ask({quorate, create_sandbox}, [a, Spec, #{isolation => #{}, timeout => 9000}])
-                 end)),
-    ?assertEqual({error, unsupported},
-                 Ask({isolation_enforcer, enforce_sandbox_isolation}, [plain, #{}])).
 
 %% Limits
 

@@ -93,9 +93,9 @@ a_canary_stays_healthy(Config) ->
     ?assertEqual([New], owners(Old)),
     check_results(Crowd, Old).
 
-%% A worker of 0.8.0 answers as for a request id, and keeps what this release has stored.
+%% A worker of the last release continues with what this release has stored.
 an_old_worker(Config) ->
-    Ebin = #{ebin => upgrade_release:path("0.8.0", "ebin")},
+    Ebin = #{ebin => upgrade_release:ebin()},
     [New, Old] = workers([node("new", Config),
                           quorate_ct:node(?config(context, Config), "old", Ebin)], Config),
     on(New, fun() ->
@@ -109,11 +109,10 @@ an_old_worker(Config) ->
         ?assertEqual({ok, new}, result(Begun)),
         Lost = start(1, #{request_id => x}),
         move(1, Old),
-        ?assertEqual({error, reply_lost}, result(Lost)),
         {ok, 4} = ct_await:call(1, begun, #{request_id => true}),
         move(1, New),
         finish(1, job, {reply, back}),
-        ?assertEqual({ok, back}, Again(x)),
+        ?assertEqual({ok, back}, result(Lost)),
         move(1, Old),
         ?assertEqual({ok, back}, Again(x)),
         ok = quorate_server:delete({ct_await, 1}, 30000),

@@ -123,7 +123,7 @@ isolated(Config) -> on(Config, fun() ->
     ct_outbox:isolate(1),
     act(1, [], [buggy(j, ?KEEP)]),
     await(work, 1, [{job, failed}]),
-    ?assertMatch({ok, _, #{job_states := true, job_status := {failed, _}}},
+    ?assertMatch({ok, _, #{job_status := {failed, _}}},
                  quorate_chain_store:read(id(1), 0, 5000)),
     ?assertMatch([#{label := <<"j">>, function := <<"ct_job:needs_fix/1">>,
                     error := {'$quorate_isolated', _}}], listed(ct_outbox, #{status => failed})),

@@ -51,7 +51,6 @@ on(Config, Fun) ->
         try Fun() after [quorate:stop_sandbox(Id) || #{id := Id} <- quorate:sandboxes()] end
     end).
 
-%% The job has no option, so its first step has to add the sandbox option.
 a_saved_step_is_not_repeated(Config) -> on(Config, fun() ->
     act(1, [], [job(j, [])]),
     {First, #{id := Id, key := <<"1">>, attempt := 1, run := 1}} = next(j),
@@ -62,7 +61,6 @@ a_saved_step_is_not_repeated(Config) -> on(Config, fun() ->
     snooze(Second),
     {Third, #{id := Id, attempt := 1, run := 3}} = next(j),
     ?assertEqual([one, two], [step(Third, Name, three) || Name <- [a, b]]),
-    ?assertMatch({ok, [#{message := #{job_options := true}}]}, quorate:timers(id(1))),
     act(1, [], [job(j, [])]),
     {Other, #{run := 1}} = next(j),
     ?assertEqual(four, step(Other, a, four)),

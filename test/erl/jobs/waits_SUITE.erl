@@ -361,7 +361,6 @@ isolated(Config) -> on(Config, <<"running">>, fun() ->
     ct_outbox:isolate(1),
     act(1, [], [job(j, [{sleep, [nap, 1]}, {await, [a]}])]),
     reached(1, a),
-    ?assertMatch({ok, _, #{job_states := true}}, quorate_chain_store:read(id(1), 0, 5000)),
     ct_outbox:sleep(1),
     signal(1, j, a, inside),
     await(items, 1, [plain, {j, {ok, [ok, {ok, inside}]}}])

@@ -15,7 +15,7 @@ suite() ->
 all() ->
     [voters_are_replaced_under_writes, all_voters_leave_at_once, readiness_waits_once,
      a_spare_waits_for_the_standby, a_standby_without_space_is_not_ready,
-     a_new_voter_waits_for_its_replicas, a_cluster_of_0_4_is_replaced].
+     a_new_voter_waits_for_its_replicas].
 
 init_per_testcase(Case, Config) ->
     [{context, quorate_ct:start(Case)} | Config].
@@ -104,22 +104,6 @@ a_new_voter_waits_for_its_replicas(Config) ->
     Rows = quorate_ct:ask(Worker, D, {quorate, replicas}, []),
     ?assertMatch([#{states := 1000, stores := true}],
                  [Row || #{name := Name} = Row <- Rows, Name =:= map_get(node, D)]).
-
-%% The old members have no time to hand over any state. Only the probe paces the deployment.
-a_cluster_of_0_4_is_replaced(Config) ->
-    Context = ?config(context, Config),
-    Program = upgrade_release:path("0.4", "priv/quorate"),
-    Args = ["--replace-after-ms", "3000", "--replace-well-ms", "1000"],
-    {Old, New, Worker} =
-        cluster(Context, 1000, #{program => Program, args => ["--stop-timeout-ms", "100" | Args]}),
-    lists:foreach(fun({Voter, Standby}) ->
-        ok = await_ready(Context, join(Context, Standby, Voter, Args)),
-        ?assertMatch(#{cluster_version := 4},
-                     quorate_ct:ask(Worker, Standby, {quorate, status}, [])),
-        ok = remove(Context, [Voter])
-    end, lists:zip(Old, New)),
-    ok = await_complete(Context, lists:last(New)),
-    ct_fleet:kept(Worker, 1000).
 
 %% Members
 

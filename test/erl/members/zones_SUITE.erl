@@ -18,9 +18,8 @@ suite() ->
 all() ->
     [any_zone_can_be_lost, a_fixed_list_is_reported, hosts_count_without_zones,
      two_zones_and_an_unknown_zone, a_label_or_a_setting_names_the_zone,
-     a_standby_makes_room_for_the_third_zone, an_old_member_prevents_swaps,
-     a_standby_with_a_small_disk_gives_way,
-     a_label_alone_gives_a_note, health_without_notes_is_printed].
+     a_standby_makes_room_for_the_third_zone, a_standby_with_a_small_disk_gives_way,
+     a_label_alone_gives_a_note].
 
 init_per_testcase(Case, Config) ->
     [{context, quorate_ct:start(Case)} | Config].
@@ -187,27 +186,6 @@ a_standby_makes_room_for_the_third_zone(Config) ->
     ?assertMatch({ok, #{epoch := Epoch, status := running}}, call(T, sandbox, [Id])),
     ?assertEqual(1, count_events(T, [Node], "begins_anew")).
 
-an_old_member_prevents_swaps(Config) ->
-    Context = ?config(context, Config),
-    Program = upgrade_release:path("0.5", "priv/quorate"),
-    [#{node := Name, args := Args} = Upgraded | New] =
-        plan(Context, "m", 3, [[] | in_zones("aabc")]),
-    {Early, Late} = lists:split(3, [Upgraded#{program => Program} | New]),
-    T = start(Context, "m", Early, Early ++ Late),
-    await_voters(T, 3),
-    Ids = fill(T),
-    start_each(T, Late),
-    Ask = fun() -> quorate_ct:ask(map_get(worker, T), hd(New),
-                                  {health_checker, perform_health_check}, []) end,
-    ?awaitMatch([{zone_has_majority, undefined}, {zone_unknown, Name}],
-                [{Check, About} || #{name := Check, about := About} <- map_get(findings, Ask()),
-                                   Check =/= releases_differ]),
-    ?assertEqual(0, count_events(T, New, "voter_swapped")),
-    ok = quorate_ct:kill_member(Context, Upgraded),
-    start_each(T, [Upgraded#{args := ["--zone", "b" | Args]}]),
-    await_spread(T),
-    ?assertEqual([1], lists:usort(read(T, Ids))).
-
 a_standby_with_a_small_disk_gives_way(Config) ->
     Context = ?config(context, Config),
     Places = in_zones("aab") ++ [["--zone", "c", "--state-map-size", "16MiB"] | in_zones("c")],
@@ -272,16 +250,6 @@ a_label_alone_gives_a_note(Config) ->
                 health(T)),
     ?awaitMatch({[_, _], true}, {Alerts(), HasSample()}),
     ?assertMatch({1, _, _}, cli(T, First, ["health"])).
-
-health_without_notes_is_printed(Config) ->
-    Context = ?config(context, Config),
-    Program = upgrade_release:path("0.6.0", "priv/quorate"),
-    Planned = quorate_ct:member(Context, "q", lists:zip(["q"], quorate_ct:free_ports(1)), []),
-    Member = quorate_ct:start_member(Context, Planned#{program => Program}),
-    ?awaitMatch({0, <<"ok, as ", _/binary>>, <<>>}, cli(#{context => Context}, Member, ["health"])),
-    {0, Json, <<>>} = cli(#{context => Context}, Member, ["health", "-o", "json"]),
-    ?assertMatch(#{<<"verdict">> := <<"ok">>} = Health when not is_map_key(<<"notes">>, Health),
-                 ct_json:decode(Json)).
 
 %% Clusters
 

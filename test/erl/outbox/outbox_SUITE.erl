@@ -247,13 +247,12 @@ end),
 
 %% Only new servers get them, and only if their callbacks show a need.
 options_in_advance(Config) -> on(Config, fun() ->
-    true = quorate_ct:await(outboxes, fun quorate_node_table:has_outboxes/0),
     Stored = fun(Key) ->
         act(Key, [a], []),
         {ok, _, Options} = quorate_chain_store:read(id(Key), 0, 30000),
-        maps:with([outbox, job_options], Options)
+        maps:with([outbox], Options)
     end,
-    ?assertEqual(#{outbox => true, job_options => true}, Stored(1)),
+    ?assertEqual(#{outbox => true}, Stored(1)),
     ?assertEqual(#{}, Stored({?MODULE, 1})),
     {ok, Address} = quorate_server_options:address({ct_outbox, 2}),
     {ok, InCode} = quorate_server_options:read(ct_outbox),

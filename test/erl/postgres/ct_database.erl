@@ -28,14 +28,6 @@ restart(Node, Settings) ->
 
 stop(Node) -> quorate_ct:call(Node, application, stop, [quorate]).
 
-%% Restarts a node that has the `daemon_path' of an earlier release, and keeps its cluster version.
-upgrade_with_a_hold(Node, DataDir) ->
-    ok = stop(Node),
-    [Identity] = filelib:wildcard(DataDir ++ "/**/identity"),
-    ok = file:write_file(filename:join(filename:dirname(Identity), "hold_version"), <<>>),
-    ok = quorate_ct:call(Node, application, unset_env, [quorate, daemon_path]),
-    ct_nodes:run_application(Node, []).
-
 %% Kills a node. Its member is stopped first, since it would release the database after the end of
 %% the node.
 lose(Config, Node) ->

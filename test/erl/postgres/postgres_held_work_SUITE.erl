@@ -17,8 +17,8 @@ suite() -> [{timetrap, {seconds, 120}}].
 all() ->
     [accept_holds_the_work_of_evicted_servers, a_pending_hold_survives_a_takeover,
      a_running_server_keeps_its_newer_state, without_the_flag_work_repeats,
-     a_lost_server_hides_no_held_work, a_member_of_the_last_release_prevents_a_hold,
-     adopting_undoes_later_deletions, held_work_is_reported_after_a_takeover].
+     a_lost_server_hides_no_held_work, adopting_undoes_later_deletions,
+     held_work_is_reported_after_a_takeover].
 
 init_per_testcase(Case, Config) -> ct_database:open(Case, Config).
 
@@ -132,19 +132,6 @@ without_the_flag_work_repeats(Config) ->
     await(repeated, fun() -> charges(Config) =:= 2 end),
     {78, Refusal} = command(Config, Node, Adopt ++ ["--hold-work"]),
     ?assert(has(Refusal, "adopted without --hold-timers"), Refusal).
-
-a_member_of_the_last_release_prevents_a_hold(Config) ->
-    Program = upgrade_release:path("0.7.0", "priv/quorate"),
-    Old = start(Config, "old", [{daemon_path, Program}]),
-    ok = call(Old, 1, {charge, path(Config, "")}),
-    New = ct_database:start(Config, "new", [{postgres_failover, true}]),
-    true = await_readiness(New, cluster(Old) ++ " has the states in PostgreSQL, and is running;"),
-    ok = ct_nodes:connect([Old, New]),
-    true = ct_nodes:await_one([Old, New]),
-    ok = ct_nodes:await_member(New, [Old]),
-    ?awaitMatch({error, unsupported}, ask(New, store_manager, accept, [#{hold_work => true}])),
-    Adopt = ["store", "adopt", "--cluster", cluster(Old), "--hold-work"],
-    [?assert(has(element(2, command(Config, Node, Adopt)), "unsupported")) || Node <- [Old, New]].
 
 %% Helpers
 

@@ -13,7 +13,7 @@
 suite() -> [{timetrap, {seconds, 180}}].
 
 all() ->
-    [an_operator_decides, a_restore, names, beside_the_last_release, a_held_cluster_joins,
+    [an_operator_decides, a_restore, names, rows_without_a_name, a_held_cluster_joins,
      scaling_to_zero, a_peer_prevents_the_adoption, two_adopters_and_a_fenced_cluster,
      a_sandbox_before_the_schema, a_rename_is_logged_once].
 
@@ -77,16 +77,16 @@ a_rename_is_logged_once(Config) ->
     {ok, Log} = file:read_file(ct_database:path(Config, "renamed.log")),
     ?assertMatch({match, [_]}, re:run(Log, "postgres_other_name.*shop", [global]), Log).
 
-%% Its member has created the schema, stores no name, and keeps working.
-beside_the_last_release(Config) ->
-    Program = upgrade_release:path("0.4", "priv/quorate"),
-    Old = start(Config, "old", [{daemon_path, Program}, {cluster, shop}]),
+%% Early releases stored no name.
+rows_without_a_name(Config) ->
+    Old = start(Config, "old", [{cluster, shop}]),
     Box = fill(Old, before),
+    sql(Config, "DELETE FROM quorate.names"),
     New = start(Config, "new", [{cluster, blog}, ?ADOPTS]),
     await_status(New, held, "has no name"),
     ok = ask(New, store_manager, start_empty, []),
     _ = [fill(Node, later) || Node <- [Old, New]],
-    ok = ct_nodes:kept(restart(Old, [{daemon_path, nil}]), Box),
+    ok = ct_nodes:kept(restart(Old, []), Box),
     await(named, fun() -> sql(Config, "SELECT count(*) FROM quorate.names") =:= <<"2">> end),
     await_status(replace(Config, New, [{cluster, wiki}]), ready).
 

@@ -266,7 +266,7 @@ an_earlier_file_of_entries(Given) ->
 
 %% Its schema opens, and its member keeps working after this release has added to the schema.
 the_previous_release(Given) ->
-    Program = upgrade_release:path("0.5", "priv/quorate"),
+    Program = upgrade_release:program(),
     Config = [{members, [(member(Given))#{program => Program}]} | Given],
     start(0, Config),
     fill(1, 20, 0, Config),
@@ -274,7 +274,6 @@ the_previous_release(Given) ->
     New = [{members, [Other#{args := ["--postgres-hold=false" | Args]}]} | Config],
     start(0, New),
     await_sql(Config, 1, "clusters WHERE states = 20"),
-    ?assertEqual(<<"0">>, sql(Config, "SELECT count(*) FROM quorate.progress WHERE beat > 0")),
     kill(New),
     fill(21, 41, 0, Config),
     ok = ask(Config, quorate, stop_sandbox, [id(41)]),
@@ -283,11 +282,11 @@ the_previous_release(Given) ->
     start(0, Given),
     has_all(40, Given).
 
-%% Rows of different partitions have the same ctid. The schema is from 0.6.0, whose member keeps
-%% working with the functions that this release has replaced.
+%% Rows of different partitions have the same ctid. The schema is from the last release, whose
+%% member keeps working with the functions that this release has replaced.
 partitioned_tables(Given) ->
     _ = test_postgres:partition(ct_database:server(Given)),
-    Program = upgrade_release:path("0.6.0", "priv/quorate"),
+    Program = upgrade_release:program(),
     Config = [{members, [(member(Given))#{program => Program}]} | Given],
     start(0, Config),
     #{args := Args} = Other = member(Config, "upgraded"),

@@ -17,9 +17,8 @@ suite() -> [{timetrap, {seconds, 120}}].
 all() ->
     [nobody_is_charged_twice, a_pending_cutoff_survives_a_takeover, accept_counts_its_losses,
      a_final_backup_and_a_merge_wait_for_the_hold, a_damaged_entry_is_a_lost_state,
-     a_hold_ends_beside_a_damaged_record, nodes_of_0_8_0_prevent_the_hold,
-     a_held_job_goes_back_to_0_8_0, a_held_job_goes_back_to_0_9_0, a_held_job_goes_back_to_0_10_0,
-     a_held_job_goes_back_to_0_11_0, the_timers_of_a_tree_are_held].
+     a_hold_ends_beside_a_damaged_record, a_held_job_goes_back_to_the_last_release,
+     the_timers_of_a_tree_are_held].
 
 init_per_testcase(Case, Config) -> ct_database:open(Case, Config).
 
@@ -99,17 +98,9 @@ the_timers_of_a_tree_are_held(Config) ->
 
 a_pending_cutoff_survives_a_takeover(Config) -> hold_and_go_back(Config, "0.12.0").
 
-a_held_job_goes_back_to_0_11_0(Config) -> hold_and_go_back(Config, "0.11.0").
-
-a_held_job_goes_back_to_0_10_0(Config) -> hold_and_go_back(Config, "0.10.0").
-
-a_held_job_goes_back_to_0_9_0(Config) -> hold_and_go_back(Config, "0.9.0").
-
-a_held_job_goes_back_to_0_8_0(Config) -> hold_and_go_back(Config, "0.8.0").
-
 %% The server has no timer until it starts, which is after a takeover. Its held job then goes
-%% back to an earlier release.
-hold_and_go_back(Config, Release) ->
+%% back to the last release.
+a_held_job_goes_back_to_the_last_release(Config) ->
     Node = start(Config, "a", []),
     on(Node, fun() -> sleep_with_a_past_deadline(1) end),
     Old = cluster(Node),
@@ -130,7 +121,9 @@ hold_and_go_back(Config, Release) ->
     await_end(Config),
     ok = on(Node, fun() -> call(1, forget) end),
     ok = ct_database:stop(Node),
-    Last = ct_nodes:run_application(boot_old(Config, "last", Release), old_member(Release)),
+    Last = ct_nodes:run_application(upgrade_release:boot(?config(context, Config), "last"),
+                                    [{postgres_failover, true},
+                                     {daemon_path, upgrade_release:program()}]),
     true = await_readiness(Last, ok),
     ?assertEqual({ok, 1}, quorate_ct:call(Last, quorate_server, release_work, [id(1)])),
     ?awaitMatch([j], on(Last, fun() -> call(1, notes) end)).
@@ -235,37 +228,6 @@ a_hold_ends_beside_a_damaged_record(Config) ->
     _ = on(Node, fun() -> call(2, notes) end),
     ?awaitMatch([[{job, held}]], work(Node, [2])).
 
-nodes_of_0_8_0_prevent_the_hold(Config) ->
-    Context = ?config(context, Config),
-    %% The earlier member can join only a cluster whose version it knows.
-    Dir = path(Config, "data"),
-    Program = upgrade_release:path("0.8.0", "priv/quorate"),
-    #{node := Name} = New = start(Config, "new", [{data_dir, Dir}, {daemon_path, Program}]),
-    true = await_readiness(ct_database:upgrade_with_a_hold(New, Dir), ok),
-    ok = on(New, fun() -> call(1, {note, opened}) end),
-    {0, _} = backup(Config, New, []),
-    Accept = fun() -> ask(New, store_manager, accept, [#{hold_timers => true}]) end,
-    AreRefused = fun(Node) ->
-        ?awaitMatch({error, unsupported}, Accept()),
-        ?assertEqual({error, unsupported}, quorate_ct:call(Node, quorate, revert_state,
-                                                           [id(1), {1, 1}, [{hold_timers, true}]])),
-        [begin
-             {78, Output} = command(Config, Node, Args ++ ["--hold-timers"]),
-             ?assert(has(Output, "unsupported"), Output)
-         end || Args <- [["store", "accept"], ["store", "adopt", "--cluster", cluster(New)],
-                         ["backup", "restore", path(Config, "backups"), "--prefix", "ct"]]]
-    end,
-    Worker = boot_old(Config, "worker", "0.8.0"),
-    _ = ct_nodes:run_application(Worker, [{member, {existing, [ct_nodes:own_member(Name)]}}]),
-    AreRefused(New),
-    ok = quorate_ct:kill_node(Context, Worker),
-    ?awaitMatch({error, not_suspect}, Accept()),
-    Old = ct_database:start(Config, "old", old_member("0.8.0")),
-    ok = ct_nodes:connect([Old, New]),
-    true = ct_nodes:await_one([Old, New]),
-    ok = ct_nodes:await_member(Old, [New]),
-    lists:foreach(AreRefused, [New, Old]).
-
 %% Helpers
 
 %% It fails while the provider is closed, so the copy has it however long copying takes.
@@ -275,13 +237,6 @@ sleep_with_a_past_deadline(Key) ->
     Timer = {timer, due, {at, os:system_time(millisecond)}, [ct_billing:job(j)]},
     ok = call(Key, {note, {on_resume, [Timer]}}),
     ct_billing:sleep(Key).
-
-boot_old(Config, Name, Release) ->
-    Ebin = upgrade_release:path(Release, "ebin"),
-    ct_nodes:boot(?config(context, Config), Name, #{ebin => Ebin}).
-
-old_member(Release) ->
-    [{postgres_failover, true}, {daemon_path, upgrade_release:path(Release, "priv/quorate")}].
 
 work(Node, Keys) -> on(Node, fun() -> lists:map(fun ct_billing:work/1, Keys) end).
 

@@ -16,14 +16,12 @@ suite() -> [{timetrap, {seconds, 120}}].
 
 all() ->
     [the_same_checks, a_write_waits_behind_a_fence, a_promotion_behind_a_pooler,
-     members_choose_the_path, a_member_of_0_12_0_runs_on_the_schema,
-     a_member_of_0_11_0_runs_on_the_schema, a_member_of_0_10_0_runs_on_the_schema,
-     a_member_of_0_9_0_runs_on_the_schema].
+     members_choose_the_path, a_member_of_the_last_release_runs_on_the_schema].
 
 %% A member creates the schema and its cluster's row, and is then stopped.
 init_per_testcase(Case, Given) ->
     Config = ct_database:open(Case, Given),
-    Node = start(Case, Config),
+    Node = ct_database:start(Config, "a", []),
     _ = ct_database:fill(Node, first),
     ok = ct_database:stop(Node),
     Binding = sql(Config, "SELECT 1, key, owner, generation, system_id, timeline, 0, beat "
@@ -102,33 +100,12 @@ members_choose_the_path(Config) ->
     ?assertEqual(<<"t">>, IsShort(updated, "GRANT CREATE ON SCHEMA quorate TO quorate", [])),
     ?assertEqual(<<"f">>, IsShort(service, "", [{postgres_durability, service}])).
 
-a_member_of_0_12_0_runs_on_the_schema(Config) ->
-    ?assertEqual(<<"t">>, is_short_in("0.12.0", Config)).
-
-a_member_of_0_11_0_runs_on_the_schema(Config) ->
-    ?assertEqual(<<"t">>, is_short_in("0.11.0", Config)).
-
-a_member_of_0_10_0_runs_on_the_schema(Config) ->
-    ?assertEqual(<<"t">>, is_short_in("0.10.0", Config)).
-
-a_member_of_0_9_0_runs_on_the_schema(Config) ->
-    ?assertEqual(<<"f">>, is_short_in("0.9.0", Config)).
+a_member_of_the_last_release_runs_on_the_schema(Config) ->
+    note_calls(Config),
+    ?assertEqual(<<"t">>,
+                 is_short(Config, released, "", [{daemon_path, upgrade_release:program()}])).
 
 %% Helpers
-
-start(a_member_of_0_12_0_runs_on_the_schema, Config) -> upgrade_with_a_hold("0.12.0", Config);
-start(a_member_of_0_11_0_runs_on_the_schema, Config) -> upgrade_with_a_hold("0.11.0", Config);
-start(a_member_of_0_10_0_runs_on_the_schema, Config) -> upgrade_with_a_hold("0.10.0", Config);
-start(a_member_of_0_9_0_runs_on_the_schema, Config) -> upgrade_with_a_hold("0.9.0", Config);
-start(_, Config) -> ct_database:start(Config, "a", []).
-
-%% The earlier member can return to its directory only if the cluster version hasn't risen.
-upgrade_with_a_hold(Release, Config) ->
-    Dir = ct_database:path(Config, "data"),
-    Program = upgrade_release:path(Release, "priv/quorate"),
-    Node = ct_database:start(Config, "a", [{data_dir, Dir}, {daemon_path, Program}]),
-    _ = ct_database:fill(Node, earlier),
-    ct_database:upgrade_with_a_hold(Node, Dir).
 
 note_calls(Config) ->
     sql(Config, "UPDATE quorate.states SET birth = 0 WHERE id = 'old';"
@@ -138,10 +115,6 @@ note_calls(Config) ->
                 " INSERT INTO public.calls VALUES (current_query()); RETURN NEW; END';"
                 "CREATE TRIGGER note AFTER UPDATE ON quorate.states "
                 " FOR EACH ROW EXECUTE FUNCTION note()").
-
-is_short_in(Release, Config) ->
-    note_calls(Config),
-    is_short(Config, released, "", [{daemon_path, upgrade_release:path(Release, "priv/quorate")}]).
 
 is_short(Config, Name, Before, Settings) ->
     sql(Config, ["TRUNCATE public.calls;", Before]),

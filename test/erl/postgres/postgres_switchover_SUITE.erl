@@ -14,8 +14,7 @@ suite() -> [{timetrap, {seconds, 180}}].
 
 all() ->
     [nothing_is_lost, a_write_is_lost, a_deletion_is_lost, a_member_has_restarted,
-     a_successor_may_have_begun, an_adoption_is_lost, a_member_of_0_8_0_proves_nothing,
-     a_move_by_dump].
+     a_successor_may_have_begun, an_adoption_is_lost, a_move_by_dump].
 
 init_per_testcase(Case, Given) ->
     Config = ct_database:open(Case, Given),
@@ -81,16 +80,6 @@ an_adoption_is_lost(Config) ->
     _ = await_status(Node, fenced, "adopted"),
     ok = switch_over(Config),
     needs_an_operator(Config, Node, "commits are missing").
-
-%% It can join only a cluster whose version it knows.
-a_member_of_0_8_0_proves_nothing(Config) ->
-    Earlier = {daemon_path, upgrade_release:path("0.8.0", "priv/quorate")},
-    Dir = ct_database:path(Config, "data"),
-    A = ct_takeover:await_serving(Config, start(Config, "a", [Earlier, {data_dir, Dir}])),
-    _ = serve(Config, ct_database:upgrade_with_a_hold(A, Dir)),
-    _ = join(Config, A, [Earlier]),
-    ok = switch_over(Config),
-    needs_an_operator(Config, A, "no proof that it has the commits of quorate-b").
 
 %% As the manual describes it. Another system always needs a person.
 a_move_by_dump(Config) ->

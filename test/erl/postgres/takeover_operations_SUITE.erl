@@ -14,7 +14,7 @@ suite() -> [{timetrap, {seconds, 180}}].
 all() ->
     [changes_fail_in_an_outage, changes_at_boot_are_merged, backups_continue,
      an_adopted_copy_has_its_own_backups, a_restored_cluster_can_be_deployed, a_copy_stays_a_copy,
-     deleted_rows_stay_lost, the_last_release_in_between, a_role_without_the_table,
+     deleted_rows_stay_lost, a_role_without_the_table,
      a_copy_with_the_same_name_gives_way, a_final_backup_forbids_takeovers].
 
 init_per_suite(Config) -> ct_database:open(?MODULE, Config).
@@ -199,27 +199,6 @@ deleted_rows_stay_lost(Config) ->
     deploy(Config, Node),
     ?assertEqual([{ok, []}, Lost, {ok, []}],
                  [call(Node, Key, items) || Key <- [running, evicted, gone]]).
-
-the_last_release_in_between(Config) ->
-    Program = upgrade_release:path("0.7.0", "priv/quorate"),
-    Node = start(Config, [{daemon_path, Program}]),
-    {ok, ok} = call(Node, key, {add, 1}),
-    _ = backup(Config, Node),
-    deploy(Config, deploy(Config, Node), [{daemon_path, nil}]),
-    ?assertNot(has(refused(Config, Node, "--force once"), "restore")),
-    {0, _} = command(Config, Node, ["backup", "create", url(Config, Node), "--force"]),
-    ?assertEqual(<<"incremental">>, backup(Config, deploy(Config, Node))),
-    Verify = [Program, " backup verify ", url(Config, Node), " >/dev/null 2>&1; echo $?"],
-    ?assertEqual("0\n", os:cmd(lists:flatten(Verify))),
-
-    ok = ask(Node, load_rebalancer, pause, [3600000]),
-    ok = ask(deploy(Config, Node, [{daemon_path, Program}]), load_rebalancer, resume, []),
-    _ = backup(Config, Node),
-    deploy(Config, deploy(Config, Node, [{daemon_path, nil}])),
-    ?assertNot(ct_takeover:is_paused(Node)),
-    ?assertEqual(<<"full">>, backup(Config, Node)),
-    ?assertEqual(<<"0">>, sql(Config, "SELECT count(*) FROM quorate.unadopted")),
-    ?assertEqual({ok, [1]}, call(Node, key, items)).
 
 a_role_without_the_table(Config) ->
     Node = start(Config, []),

@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% Deployments in clusters of their own: the procedure of docs/operations/copying.md; nodes
-%% with default settings, beside a worker of the previous release of Quorate; and PostgreSQL.
+%% with default settings; and PostgreSQL.
 -module(release_clusters_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
@@ -89,13 +89,6 @@ embedded_members(Config) ->
         await_offers(2),
         ?assertMatch(#{apps := [#{current := #{vsn := <<"1">>}}]}, quorate_deployment:list()),
         ?assertEqual([{"1", 1}], states(Ids))
-    end),
-    #{node := Previous} = previous_worker(Context, Old),
-    on(Old, fun() ->
-        await(attached, fun() ->
-            lists:member(Previous, [Name || #{name := Name, up := true} <- quorate:workers()])
-        end),
-        ?assertMatch({error, _}, quorate:move_sandbox(hd(Ids), Previous)),
         _ = healthy(shop, #{canary => 100, drop_writes => true}),
         ?assertEqual([{"2", 2}], add(Ids)),
         roll_back(shop, #{}),
@@ -107,11 +100,6 @@ embedded_members(Config) ->
     ?assertEqual({ok, {"1", 1}}, on(Old, fun() ->
         erpc:call(Previous, quorate, call, [hd(Ids), get, ?WAIT_MS])
     end)).
-
-previous_worker(Context, Node) ->
-    #{name := Member} = quorate_ct:call(Node, quorate, status, []),
-    Ebin = upgrade_release:path("0.3", "ebin"),
-    quorate_ct:attach(quorate_ct:node(Context, "cleo", #{ebin => Ebin}), [#{node => Member}], #{}).
 
 %% The sandboxes sleep, so only the table in the database says that their states are dropped.
 adoption(Config) ->

@@ -17,6 +17,7 @@ all() ->
      claim_of_an_older_lease_is_not_started, writes_are_numbered, stale_checkpoint_kills,
      planned_stop_hands_over, call_goes_to_another_member, unknown_messages_change_nothing,
      agent_that_crashed_leaves_nothing_running, a_name_in_use_is_logged_once,
+     a_member_before_0_13_is_not_used,
      lost_changes_are_logged, a_scheduler_that_goes_offline_is_logged].
 
 init_per_testcase(_, Config) -> ct_agent:set_up(Config).
@@ -282,6 +283,21 @@ a_name_in_use_is_logged_once(Config) ->
     receive {logged, More} -> ct:fail(More) after 0 -> ok end,
     ok = quorate_member_double:set(double(Config), #{attach => true}),
     ok = quorate_agent:await_attached(?WAIT_MS).
+
+%% It grants the lease, since it ignores the release in the attach.
+a_member_before_0_13_is_not_used(Config) ->
+    ok = quorate_member_double:set(double(Config), #{release => <<"0.9.0">>}),
+    ok = logger:add_handler(ct_agent, ?MODULE, #{config => self(), level => error}),
+    _ = start(Config),
+    Text = logged(),
+    ok = logger:remove_handler(ct_agent),
+    [?assertNotEqual(nomatch, string:find(Text, Part)) || Part <- ["0.9.0", "to 0.13 first"]],
+    {ok, Own} = application:get_key(quorate, vsn),
+    ?assertEqual(list_to_binary(Own), map_get(release, report(Config, attach))),
+    ok = send_start(Config, order(11)),
+    ok = settle(Config),
+    ok = no_report(Config, started),
+    ?assertNot(quorate_lease_end:is_ahead()).
 
 %% An outage of the store can fail the checkpoints first, and end the lease later.
 lost_changes_are_logged(Config) ->

@@ -32,9 +32,6 @@ init_per_suite(Config) ->
          || {{Name, _}, Http} <- lists:zip(Voters, HttpPorts)],
     Node = quorate_ct:worker(Context, "w", Members, #{}),
     _ = quorate_ct:await_worker(Node, Member, Node),
-    true = quorate_ct:await(long_chains, fun() ->
-        quorate_ct:call(Node, quorate_node_table, has_long_chains, [])
-    end),
     ok = quorate_ct:call(Node, logger, set_primary_config, [level, critical]),
     _ = quorate_ct:settled(Node, Members),
     OsPids = [map_get(os_pid, Node) | [ct_os:member_os_pid(Context, Each) || Each <- Members]],
@@ -91,7 +88,7 @@ with_a_history(Config) ->
     Key = compare(?FUNCTION_NAME, Fill, step, Config),
     Times = quorate_ct:on(?config(node, Config), fun() ->
         Versions = write_until_long(Key, 10),
-        {ok, Stored, #{job_states := true}} = quorate_chain_store:read(id(Key), 0, 60000),
+        {ok, Stored, _} = quorate_chain_store:read(id(Key), 0, 60000),
         {OpenUs, History} = timer:tc(quorate_history, open, [Stored, #{max_age => infinity}, 0]),
         {ReadUs, {ok, _, _}} = timer:tc(quorate, recover_state, [id(Key)]),
         ?assertEqual(length(Versions), length(quorate_history:heads(History))),
@@ -132,7 +129,7 @@ old_binaries_fit_their_limit(Config) ->
         ?assertEqual(Default, process_info(Pid, min_bin_vheap_size))
     end).
 
-%% Returns the versions of a chain with more records than members of 0.6.0 read.
+%% Returns the versions of a chain with more than 256 records.
 write_until_long(Key, Rounds) when Rounds > 0 ->
     case quorate:state_history(id(Key)) of
         {ok, Versions} when length(Versions) > 256 -> Versions;

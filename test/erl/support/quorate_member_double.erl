@@ -35,6 +35,7 @@ start_node(Name) ->
     {Peer, Node}.
 
 spawn_double(Peer, Node) ->
+    _ = application:load(quorate), % the agent tells its release, and tests start no application
     Pid = erpc:call(Node, erlang, spawn, [?MODULE, init, [self(), Node]]),
     receive {double, Node, ready} -> ok end,
     #{peer => Peer, node => Node, pid => Pid}.
@@ -79,6 +80,9 @@ loop(#{test := Test, node := Node, tells_keepalives := Tells} = State) ->
             loop(maps:merge(State, Settings));
         {'$gen_call', From, {quorate, workers, []}} -> % asked by a node that stops
             gen_server:reply(From, []),
+            loop(State);
+        {'$gen_call', From, {quorate, version, []}} ->
+            gen_server:reply(From, maps:get(release, State, <<"0.13.0">>)),
             loop(State);
         {'$gen_call', From, {M, F, Args}} ->
             gen_server:reply(From, (maps:get(answer, State))(M, F, Args)),

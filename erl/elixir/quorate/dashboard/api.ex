@@ -67,7 +67,6 @@ defmodule Quorate.Dashboard.API do
 
   defp ask(target, [member | others] = members, _) do
     case :quorate_call.at(member, :quorate, :dashboard, [target], @timeout) do
-      {:error, {:undef, _}} -> ask(target, others, "The members run an earlier release.")
       {:error, reason} -> ask(target, others, "No member answers: #{inspect(reason)}.")
       {status, json} -> {[status, {:json, json}], members}
     end

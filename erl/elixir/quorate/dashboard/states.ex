@@ -16,10 +16,8 @@ defmodule Quorate.Dashboard.States do
     end
   end
 
-  # A worker of an earlier release also keeps the messages of isolated servers.
   def get("message", %{"id" => id, "worker" => worker, "group" => group}) do
     with {group, ""} <- Integer.parse(group),
-         false <- :quorate_server_details.may_be_isolated(id),
          workers when is_list(workers) <- :quorate.workers(),
          %{name: node} <- Enum.find(workers, &(Atom.to_string(&1.name) == worker)) do
       {:ok, %{message: :quorate_server_reporter.message(node, {group, id})}}

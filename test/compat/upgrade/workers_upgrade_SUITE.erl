@@ -1,6 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% Corrections of jobs beside a worker of 0.8.0, and of 0.7.0, which doesn't know them.
--module(job_repair_upgrade_SUITE).
+%% Servers with jobs, timers and subscribers move between a worker of the last release and a worker
+%% of this release.
+-module(workers_upgrade_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
 -include("quorate_test.hrl").
@@ -12,31 +13,25 @@
 -import(quorate_server, [retry_jobs/2]).
 
 -define(KEEP, [{on_failure, keep}, {max_attempts, 1}]).
+-define(WAIT, #{timeout => 30000}).
 
 suite() -> [{timetrap, {minutes, 3}}].
 
-all() -> [{group, with_0_8_0}, {group, with_0_7_0}].
+all() ->
+    [an_old_worker_corrects_a_new_job, a_new_worker_corrects_an_old_job,
+     an_old_worker_continues_a_corrected_job, timers_repeat_on_both, an_old_relay_and_an_old_owner].
 
-groups() ->
-    [{with_0_8_0, [], [an_old_worker_corrects_a_new_job, a_new_worker_corrects_an_old_job,
-                       an_old_worker_continues_a_corrected_job]},
-     {with_0_7_0, [], [an_old_worker_refuses_corrections, an_old_worker_continues_a_corrected_job,
-                       a_large_error_of_an_old_worker_is_hidden]}].
-
-init_per_group(with_0_8_0, Config) -> start("0.8.0", Config);
-init_per_group(with_0_7_0, Config) -> start("0.7.0", Config).
-
-start(Release, Config) ->
-    Context = quorate_ct:start(job_repair_upgrade),
+init_per_suite(Config) ->
+    Context = quorate_ct:start(workers_upgrade),
     [Member] = Members = quorate_ct:members(Context, ["q"]),
     New = quorate_ct:worker(Context, "new", Members, #{}),
-    Ebin = upgrade_release:path(Release, "ebin"),
+    Ebin = upgrade_release:ebin(),
     Old = quorate_ct:attach(quorate_ct:node(Context, "old", #{ebin => Ebin}), Members, #{}),
     [quorate_ct:await_worker(New, Member, Worker) || Worker <- [New, Old]],
     true = ct_backup:await_version(New, Members),
-    [{context, Context}, {new, New}, {old, map_get(node, Old)} | Config].
+    [{context, Context}, {new, New}, {old, map_get(node, Old)}, {workers, {New, Old}} | Config].
 
-end_per_group(_, Config) -> ct_cluster:stop(Config).
+end_per_suite(Config) -> ct_cluster:stop(Config).
 
 an_old_worker_corrects_a_new_job(Config) -> on(?config(new, Config), fun() ->
     fail_and_correct(1, node(), ?config(old, Config))
@@ -44,19 +39,6 @@ end).
 
 a_new_worker_corrects_an_old_job(Config) -> on(?config(new, Config), fun() ->
     fail_and_correct(2, ?config(old, Config), node())
-end).
-
-an_old_worker_refuses_corrections(Config) -> on(?config(new, Config), fun() ->
-    [place(Key, ?config(old, Config)) || Key <- [1, 2]],
-    act(1, [], [{job, j, {ct_job, saves_an_error, []}, ?KEEP}]),
-    #{failed_steps := Steps} = Before = await_status(1, failed),
-    [?assertEqual({error, unsupported}, retry_jobs(id(1), Options))
-     || Options <- [#{forget => Steps}, #{job_options => #{timeout => 1}}]],
-    ?assertEqual([Before], ct_job:listed(1)),
-    ?assertMatch({ok, #{changed := 1}}, retry_jobs(id(1), #{})),
-    act(2, [], [{job, poison, {erlang, node, []}}]),
-    _ = await_status(2, finished),
-    ?assertEqual({error, unsupported}, retry_jobs(id(2), #{status => finished}))
 end).
 
 an_old_worker_continues_a_corrected_job(Config) -> on(?config(new, Config), fun() ->
@@ -71,15 +53,34 @@ an_old_worker_continues_a_corrected_job(Config) -> on(?config(new, Config), fun(
     ct_outbox:await(items, 3, [placed, placed, {j, {ok, [{ok, right}, {ok, right}]}}])
 end).
 
-a_large_error_of_an_old_worker_is_hidden(Config) -> on(?config(new, Config), fun() ->
-    place(4, ?config(old, Config)),
-    Struct = #{'__struct__' => client, api_key => secret, body => <<0:20000/unit:8>>},
-    act(4, [], [{job, j, {erlang, error, [Struct]}, ?KEEP}]),
-    #{error := <<Text/binary>>} = Job = await_status(4, failed),
-    ?assertMatch([{_, _}, nomatch],
-                 [binary:match(Bytes, <<"secret">>)
-                  || Bytes <- [Text, term_to_binary(quorate_job_rows:jobs([Job], true))]])
+timers_repeat_on_both(Config) -> on(?config(new, Config), fun() ->
+    Move = fun(Node) -> {ok, _} = quorate:move_sandbox(ct_reminder:id(1), Node, ?WAIT) end,
+    {ok, ok} = ct_reminder:add(1, first, []),
+    Move(node()),
+    {ok, ok} = ct_reminder:add(1, second, [{timer, tick, {every, 100}, none}]),
+    [begin
+         Move(Node),
+         Count = length(ct_reminder:items(1)),
+         true = quorate_ct:await(repeats, fun() -> length(ct_reminder:items(1)) >= Count + 3 end)
+     end || Node <- [?config(old, Config), node()]]
 end).
+
+%% A large view travels as patches.
+an_old_relay_and_an_old_owner(Config) ->
+    {#{node := Current} = New, #{node := Earlier} = Old} = ?config(workers, Config),
+    on(New, fun() -> ct_streams:call({add, rand:bytes(20000)}) end),
+    [on(Relay, fun() ->
+         ct_streams:move(Owner),
+         {ok, View} = quorate_server:subscribe({ct_streams, 1}, 60000),
+         Self = self(),
+         Task = fun() -> ct_streams:run([{keep, [1, 2]}, {ask, Self}]) end,
+         ct_streams:call({actions, [{async, a, Task}]}),
+         Pid = ct_streams:job(),
+         ?assertEqual([{event, 1}, {event, 2}], [ct_streams:next(), ct_streams:next()]),
+         Pid ! {script, []},
+         ?assertEqual({changed, [{a, {ok, [1, 2]}} | View]}, ct_streams:next()),
+         ok = quorate_server:unsubscribe({ct_streams, 1})
+     end) || {Relay, Owner} <- [{Old, Current}, {New, Earlier}]].
 
 %% Each step returns the number of the run that executed it.
 fail_and_correct(Key, FailsOn, CorrectedOn) ->
