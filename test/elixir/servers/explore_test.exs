@@ -55,7 +55,7 @@ defmodule Quorate.ExploreTest do
 
     assert [first, replay, last] = String.split(output, "Finished in") |> Enum.take(3)
     assert lines(first) =~ lines(report)
-    assert first =~ ~r/explore "allowed": .* holds?; without the option extended/
+    assert first =~ ~r/explore "allowed": .* pass(es)?; without the option extended/
     assert first =~ "The callback handle_call of Shop.Order"
     assert first =~ "unmet expectation"
     assert first =~ "explore/3 has no option :fault"

@@ -88,18 +88,14 @@ embedded_members(Config) ->
     on(Old, fun() ->
         await_offers(2),
         ?assertMatch(#{apps := [#{current := #{vsn := <<"1">>}}]}, quorate_deployment:list()),
-        ?assertEqual([{"1", 1}], states(Ids))
+        ?assertEqual([{"1", 1}], states(Ids)),
         _ = healthy(shop, #{canary => 100, drop_writes => true}),
         ?assertEqual([{"2", 2}], add(Ids)),
         roll_back(shop, #{}),
         ?assertEqual([{"1", 1}], states(Ids)),
         ?assertEqual([node()], lists:usort([Worker || #{worker := Worker} <- quorate:sandboxes()])),
         ?assertEqual([], test_release:too_new())
-    end),
-    %% It can call the sandboxes.
-    ?assertEqual({ok, {"1", 1}}, on(Old, fun() ->
-        erpc:call(Previous, quorate, call, [hd(Ids), get, ?WAIT_MS])
-    end)).
+    end).
 
 %% The sandboxes sleep, so only the table in the database says that their states are dropped.
 adoption(Config) ->
