@@ -36,6 +36,8 @@ check_needs() { # PROGRAM
     local others newest
     others=$(readelf -d "$1" | sed -n 's/.*NEEDED.*\[\(.*\)\.so.*/\1/p' | grep -v -x -E "$shared") &&
         fail "$1 needs $others"
+    [[ $(readelf -d "$1") != *PATH\)* ]] ||
+        fail "$1 looks for libraries in a folder of this machine; take the compiler of .ci/gcc.sh"
     newest=$({ readelf -V "$1" | sed -n 's/.*Name: GLIBC_\([0-9.]*\).*/\1/p'; echo "$glibc"; } |
         sort -V | tail -n 1)
     [ "$newest" = "$glibc" ] || fail "$1 needs glibc $newest instead of $glibc; build on Debian 12"

@@ -10,8 +10,12 @@ cd "$(dirname "$0")/.."
 triple=$1-linux-gnu
 build=$PWD/_build/dist/$1
 root=$build/root
-debian=amd64
-[ "$1" = x86_64 ] || debian=arm64
+if [ "$1" = x86_64 ]; then
+    debian=amd64 cc=gcc
+else
+    debian=arm64 cc=$(packaging/arm64_gcc.sh)
+    export GCC_MIN=15
+fi
 
 # make doesn't know which objects depend on the headers of libraries.
 if ! cmp -s packaging/libraries.txt "$root/libraries.txt"; then
@@ -27,6 +31,7 @@ export CCACHE_BASEDIR=
 # second copy. libseccomp is on every system that has apt or systemd, and only the keeper needs it.
 CPPFLAGS="-isystem $root/usr/include -isystem $root/usr/include/$triple" \
     LDFLAGS="-L$root/usr/lib/$triple" \
-    exec make -s DEPS=no MODE=plain LTO=yes BUILD="$build" CC="$triple-gcc" AR="$triple-gcc-ar" \
+    exec make -s DEPS=no MODE=plain LTO=yes BUILD="$build" CC="$cc" \
+    AR="$triple-ar --plugin $("$cc" -print-file-name=liblto_plugin.so)" \
     ERL_ROOT="$root/usr/lib/erlang" EXTRA_CFLAGS="-g0 -fno-fat-lto-objects ${DIST_CFLAGS:-}" \
     LLHTTP=/nonexistent LDLIBS='-l:libuv_a.a -l:liblmdb.a -lssl -lcrypto -lei -lm' "${@:2}"
