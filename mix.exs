@@ -7,26 +7,25 @@ defmodule Mix.Tasks.Compile.QuorateMake do
   use Mix.Task.Compiler
 
   @impl true
-  def run(_args) do
-    if match?({:win32, _}, :os.type()), do: Mix.raise("Quorate needs Unix; on Windows use WSL")
-    bash = System.find_executable("bash") || Mix.raise("bash is needed to build quorate")
-    options = [into: IO.stream(), stderr_to_stdout: true]
+  def run(_args), do: build(environment())
 
-    case System.cmd(bash, ["packaging/build.sh", environment()], options) do
-      {_, 0} -> {:ok, []}
-      {_, code} -> Mix.raise("quorate's program was not built (exit code #{code}); why is above")
-    end
-  end
-
-  # Mix compiles a dependency once, but reads its project for each command.
+  # Mix compiles a dependency once, but reads its project for each command. If that build went
+  # without the program, a release has to try again.
   def check_release do
     with true <- releases?(System.argv()) and System.get_env("QUORATE_PROGRAM") != "none",
-         {:ok, reason} <- File.read(Path.join(__DIR__, "priv/program-missing")),
-         nil <- Process.put({__MODULE__, :has_warned}, true) do
-      Mix.shell().error("""
-      #{reason}quorate: warning: the last build had no program for a member. A release fails at boot \
-      if it needs a member. To build it again, run: mix deps.compile quorate --force\
-      """)
+         true <- File.exists?(Path.join(__DIR__, "priv/program-missing")),
+         nil <- Process.put({__MODULE__, :has_tried}, true),
+         do: build("release")
+  end
+
+  defp build(environment) do
+    if match?({:win32, _}, :os.type()), do: Mix.raise("Quorate needs Unix; on Windows use WSL")
+    bash = System.find_executable("bash") || Mix.raise("bash is needed to build quorate")
+    options = [cd: __DIR__, into: IO.stream(), stderr_to_stdout: true]
+
+    case System.cmd(bash, ["packaging/build.sh", environment], options) do
+      {_, 0} -> {:ok, []}
+      {_, code} -> Mix.raise("quorate's program was not built (exit code #{code}); why is above")
     end
   end
 
@@ -76,6 +75,18 @@ defmodule Quorate.MixProject do
   {:ok, [{:application, :quorate, properties}]} = :file.consult(@app_src)
   @properties properties
 
+  # Mix tasks and tests run where Mix and ExUnit are; a release must not depend on them.
+  @tools [
+    ExUnit,
+    ExUnit.AssertionError,
+    ExUnit.Callbacks,
+    ExUnit.OnExitHandler,
+    Mix,
+    Mix.Generator,
+    Mix.Project,
+    Mix.Task
+  ]
+
   def project do
     Mix.Tasks.Compile.QuorateMake.check_release()
 
@@ -92,26 +103,18 @@ defmodule Quorate.MixProject do
       erlc_include_path: "erl/include",
       erlc_options: [:debug_info] ++ if(strict?(), do: [:warnings_as_errors], else: []),
       elixirc_paths: ["erl/elixir"],
-      elixirc_options: [warnings_as_errors: Mix.env() == :test],
-      # Mix tasks and tests run where Mix and ExUnit are; a release must not depend on them.
-      xref: [
-        exclude: [
-          ExUnit,
-          ExUnit.AssertionError,
-          ExUnit.Callbacks,
-          ExUnit.OnExitHandler,
-          Mix,
-          Mix.Generator,
-          Mix.Project,
-          Mix.Task
-        ]
-      ],
+      elixirc_options: [warnings_as_errors: Mix.env() == :test, no_warn_undefined: @tools],
       test_paths: ["test/elixir"],
       deps: [],
       name: "Quorate",
       docs: &docs/0,
       package: package()
-    ]
+    ] ++ xref()
+  end
+
+  # Elixir 1.14 has a second check, which reads only this option. 1.20 deprecates it.
+  defp xref do
+    if Version.match?(System.version(), "< 1.15.0"), do: [xref: [exclude: @tools]], else: []
   end
 
   def application do

@@ -2,7 +2,8 @@
 # SPDX-License-Identifier: Apache-2.0
 # Mix and rebar3 call this to have the member's program in priv. It installs
 # nothing, and ends with them. A package has programs; else one is compiled.
-# If that is impossible, it only warns. target.sh says which system the program is for.
+# If that is impossible, a build for production fails, and any other warns. target.sh says which
+# system the program is for.
 #   build.sh [ENVIRONMENT]             of Mix, or the profile of rebar3, or `release`
 #   QUORATE_PROGRAM=compile            compiles it, also in a package
 #   QUORATE_PROGRAM=/path/to/quorate   takes that program and compiles none
@@ -27,8 +28,7 @@ case $program in
     ;;
 esac
 
-# While this file exists, development uses local mode, and a release that needs a member fails at
-# boot with its text.
+# While this file exists, development uses local mode, and a release tries again.
 missing=priv/program-missing
 known=$(cat "$missing" 2>/dev/null) || true
 rm -f "$missing"
@@ -55,9 +55,13 @@ is_development() {
 do_without() { # REASON
     rm -f priv/quorate priv/quorate-keeper
     echo "$1" >"$missing"
-    if ! is_development; then
-        printf '%s\n' "$1" "quorate: warning: this build has no program for a member. A release \
-fails at boot if it needs a member" >&2
+    if [[ $target != *-linux-* && -d priv/x86_64 ]] && ! is_development; then
+        printf '%s\n' "$1" "quorate: warning: this build can run a member only with an ERTS for \
+Linux" >&2
+    elif [[ $environment =~ ^(prod|release)$ ]]; then
+        printf '%s\n' "$1" "quorate: a build for production needs the member's program. If its \
+nodes use standalone members or local mode, set QUORATE_PROGRAM=none" >&2
+        exit 69
     elif [ "$1" != "$known" ]; then
         printf '%s\n' "$1" "quorate: warning: development and tests use local mode, without a \
 cluster. A release needs the program" >&2

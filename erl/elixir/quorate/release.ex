@@ -9,7 +9,7 @@ defmodule Quorate.Release do
   through `RELEASE_NODE`, `RELEASE_COOKIE`, `env.sh` and `releases/COOKIE`.
 
   If the release includes an ERTS, the step also removes Quorate's daemons for other architectures,
-  and warns if none is left.
+  and fails if the one that is left doesn't fit.
   """
 
   @script Path.expand("../../../packaging/release.sh", __DIR__)
@@ -40,7 +40,7 @@ defmodule Quorate.Release do
       folders = for name <- names, File.dir?(Path.join(priv, name)), do: name
       if "#{target}" in folders, do: use_programs(priv, "#{target}")
       Enum.each(folders, &File.rm_rf!(Path.join(priv, &1)))
-      warn_of_unfit(priv, target)
+      if System.get_env("QUORATE_PROGRAM") != "none", do: check_fit(priv, target)
     end
   end
 
@@ -53,14 +53,13 @@ defmodule Quorate.Release do
         do: File.rename!(Path.join([priv, folder, name]), Path.join(priv, name))
   end
 
-  # The build has warned already if there is no program at all.
-  defp warn_of_unfit(priv, target) do
+  # The build has failed already if there is no program at all.
+  defp check_fit(priv, target) do
     case :quorate_own_programs.architecture(Path.join(priv, "quorate")) do
       {:ok, other} when other != target ->
-        IO.warn(
+        Mix.raise(
           "quorate: the member's program is for #{other}, and the release's ERTS for #{target}. " <>
-            "The release fails at boot if it needs a member; see the guide \"Installing\"",
-          []
+            "See the guide \"Building the daemon\", or set QUORATE_PROGRAM=none if it needs no member"
         )
 
       _ ->

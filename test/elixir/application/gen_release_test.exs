@@ -57,6 +57,22 @@ defmodule Quorate.GenReleaseTest do
     assert Enum.map(@files, &File.read!/1) == once
   end
 
+  test "the stage that compiles gets GCC 16, also if it has the packages already" do
+    packages = "RUN apt-get install liblmdb-dev\n"
+    text = String.replace(@dockerfile, "RUN mix", packages <> "RUN mix")
+    File.write!("Dockerfile", text)
+    Generator.run([])
+    [_, added] = Regex.run(~r/liblmdb-dev\n(.*)RUN mix deps.compile/s, File.read!("Dockerfile"))
+    assert added =~ ~r|micromamba.*cd "deps/quorate" && bash .ci/gcc.sh.*build.sh prod|s
+
+    Mix.shell(Mix.Shell.Process)
+    File.write!("Dockerfile", String.replace(text, "${BUILDER_IMAGE}", "elixir:1.18-alpine"))
+    Generator.run([])
+    refute File.read!("Dockerfile") =~ "micromamba"
+    assert_received {:mix_shell, :error, ["* edit Dockerfile by hand. " <> advice]}
+    assert advice =~ "GCC 16 or clang 22"
+  end
+
   test "a platform gets the settings for PostgreSQL, once" do
     System.put_env(%{"DATABASE_URL" => "postgres://db", "RENDER_DISCOVERY_SERVICE" => "shop"})
     on_exit(fn -> Enum.each(~w(DATABASE_URL RENDER_DISCOVERY_SERVICE), &System.delete_env/1) end)

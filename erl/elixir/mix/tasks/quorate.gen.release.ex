@@ -12,7 +12,7 @@ defmodule Mix.Tasks.Quorate.Gen.Release do
   |---|---|
   | `mix.exs` | the step `Quorate.Release.add_cli/1`, for the command line `bin/quorate` |
   | `rel/env.sh.eex` | a long node name with the host's address, unless the environment has a name |
-  | `Dockerfile`, if there is one | the data directory `/data`, with a link from `/var/lib/APP`; the libraries for backups and alerts; `tini` as the init process, unless there is an `ENTRYPOINT`; with Quorate from git, also the packages that compile and run its daemon |
+  | `Dockerfile`, if there is one | the data directory `/data`, with a link from `/var/lib/APP`; the libraries for backups and alerts; `tini` as the init process, unless there is an `ENTRYPOINT`; with Quorate from git, also GCC 16 and the packages that compile and run its daemon |
 
   With `--platform render`, `gigalixir` or `ecs`, it also adds the settings for nodes without volumes
   to `config/runtime.exs`, and the library for PostgreSQL to the image; see the
@@ -33,6 +33,7 @@ defmodule Mix.Tasks.Quorate.Gen.Release do
   @compiling """
   # Quorate compiles its daemon. Before Debian 13, llhttp is in node-llhttp.
   RUN apt-get update && apt-get install -y --no-install-recommends \\
+    make binutils libc6-dev ca-certificates \\
     libuv1-dev liblmdb-dev libssl-dev libcurl4-openssl-dev libzstd-dev libseccomp-dev \\
     $(grep -q bookworm /etc/os-release && echo node-llhttp || echo libllhttp-dev)
 
@@ -396,9 +397,22 @@ defmodule Mix.Tasks.Quorate.Gen.Release do
     else
       [
         {"liblmdb-dev", @compiling, "RUN mix deps.compile"},
+        {".ci/gcc.sh", compiler(), "RUN mix deps.compile"},
         {"liblmdb0", @libraries, "USER nobody"}
       ]
     end
+  end
+
+  # The image `gcc:16` has a newer glibc than the application's may have. This compiler links
+  # with the glibc of its stage, like the ERTS, and other dependencies don't get to see it.
+  defp compiler do
+    """
+    # The daemon needs GCC 16, which comes from conda-forge.
+    COPY --from=mambaorg/micromamba:2.10.0 /bin/micromamba /usr/local/bin/
+    RUN cd "#{Path.relative_to_cwd(own_path())}" && bash .ci/gcc.sh _build/gcc && \\
+      CC="$PWD/_build/gcc/commands/gcc" bash packaging/build.sh prod
+
+    """
   end
 
   # Returns the advice, if any, and the new text. `sign` shows that the text has these lines.
@@ -412,6 +426,21 @@ defmodule Mix.Tasks.Quorate.Gen.Release do
 
       {false, _} ->
         {["Add this where Phoenix's Dockerfile has `#{anchor}`:\n\n#{lines}"], text}
+    end
+  end
+
+  defp for_stage("# The daemon needs GCC" <> _ = lines, before, anchor) do
+    case Dockerfile.last_stage(before) do
+      {image, :no} ->
+        Mix.shell().error(
+          "* edit Dockerfile by hand. Before `#{anchor}`, install GCC 16 or clang 22 in the " <>
+            "image #{image}, and name it in CC."
+        )
+
+        ""
+
+      _ ->
+        lines
     end
   end
 
@@ -441,7 +470,7 @@ defmodule Mix.Tasks.Quorate.Gen.Release do
   # Outside of comments: `mix release.init` writes examples into them.
   defp has?(text, sign), do: text =~ ~r/^[^#\n]*#{Regex.escape(sign)}/m
 
-  defp ships_programs? do
-    File.dir?(Path.join(Map.get(Mix.Project.deps_paths(), :quorate, "."), "programs"))
-  end
+  defp ships_programs?, do: File.dir?(Path.join(own_path(), "programs"))
+
+  defp own_path, do: Map.get(Mix.Project.deps_paths(), :quorate, "deps/quorate")
 end
