@@ -57,10 +57,9 @@ defmodule Quorate.Release do
   defp check_fit(priv, target) do
     case :quorate_own_programs.architecture(Path.join(priv, "quorate")) do
       {:ok, other} when other != target ->
-        Mix.raise(
-          "quorate: the member's program is for #{other}, and the release's ERTS for #{target}. " <>
-            "See the guide \"Building the daemon\", or set QUORATE_PROGRAM=none if it needs no member"
-        )
+        raise "quorate: the member's program is for #{other}, and the release's ERTS for #{target}. " <>
+                "See the guide \"Building the daemon\". If it needs no member, " <>
+                "set QUORATE_PROGRAM=none"
 
       _ ->
         :ok
