@@ -165,10 +165,7 @@ SMALL_LOG_OBJECTS := $(patsubst %.c,$B/sim/small/%.o,\
 $B/sim/small/%.o: %.c $B/flags | deps-build
 	@mkdir -p $(@D)
 	$(call compile,$(SMALL_LOG))
-$B/sim/known_version.o: c_src/node/membership/versions.c $B/flags | deps-build
-	@mkdir -p $(@D)
-	$(call compile,-DHAS_KNOWN_VERSION -include test/sim/cluster/system/known_version.h)
-CLUSTER_INPUTS := $(CLUSTER_OBJECTS) $(SMALL_LOG_OBJECTS) $B/sim/known_version.o \
+CLUSTER_INPUTS := $(CLUSTER_OBJECTS) $(SMALL_LOG_OBJECTS) \
     $(call objects,test/sim/linear.c test/lib/signals.c test/unit/node/terms.c)
 CLUSTER_WRAPS := $(foreach f,raft_new wal_open seal_window_size state_db_delete state_db_retire \
     consensus_step_down consensus_transfer consensus_propose \
@@ -282,6 +279,15 @@ $B/peer/quorate_peer: $(call objects,$(PEER_SOURCES)) $(SHELL_OBJECTS) \
 	@mkdir -p $(@D)
 	$(call link)
 
+# --- The next release ----------------------------------------------------------
+
+# The program, with one more cluster version.
+$B/next/quorate: $(MAIN_OBJECT) $B/test/compat/upgrade/next_version.o $B/libquorate_shell.a \
+    $B/libquorate_core.a $B/link
+	@mkdir -p $(@D)
+	$(call link,$(UNIT_LDFLAGS))
+$B/next/quorate: private LTO := no
+
 # --- The event loop ------------------------------------------------------------
 
 # test/lib/turns: the longest piece of work on it, measured from outside.
@@ -323,7 +329,7 @@ endif
 # The runner first installs the packages of the jobs that are selected.
 runner = $(outside) QUORATE_EBIN='$(CURDIR)/$(EBIN)' DEPS=no \
     INSTALL_WITH='$(if $(filter no,$(DEPS)),,.ci/deps.sh)' test/runner/run
-TESTED := deps-test all erl $B/peer/quorate_peer $(TURNS_PROGRAMS) \
+TESTED := deps-test all erl $B/peer/quorate_peer $B/next/quorate $(TURNS_PROGRAMS) \
     $(CHAOS_PROGRAMS)
 test test-all chaos: export QUORATE_TEST_PARTITIONED := $(PARTITIONED)
 ifeq ($(STORE),postgres)

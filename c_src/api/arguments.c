@@ -56,11 +56,6 @@ int arguments_map(struct bytes raw, struct term_pattern map, const char *what,
     return ERR_BADARG;
 }
 
-void arguments_need_version(struct api_request *request, uint32_t version)
-{
-    request->since = version > request->since ? version : request->since;
-}
-
 int arguments_read_consistency(struct bytes raw, void *route)
 {
     bool is_local = term_is(raw, "local");
@@ -221,8 +216,5 @@ int arguments_needs(struct bytes raw, struct api_request *request,
                     struct buf *reason)
 {
     request->raw_resources = raw;
-    if (term_has(raw, "custom")) {
-        arguments_need_version(request, API_PLACEMENT_SINCE);
-    }
     return arguments_resources(raw, &request->resources, reason);
 }

@@ -28,9 +28,6 @@
     arguments_map(raw, (struct term_pattern)AS_CLOSED_MAP(keys, NULL), what, \
                   reason)
 
-/* Raises the cluster version that a request needs. */
-void arguments_need_version(struct api_request *request, uint32_t version);
-
 typedef int arguments_take_fn(struct bytes raw, struct api_request *request,
                               struct buf *reason);
 

@@ -7,7 +7,6 @@
 #include "etf/match.h"
 
 enum {
-    BUDGET_SINCE = 4,        /* a cluster version */
     MEMORY_MIB_MAX = 999999, /* more is a number of bytes, by mistake */
     KEY_SIZE_MAX = 64,       /* bytes of a key that an error repeats */
 };
@@ -26,11 +25,12 @@ int arguments_budget(struct bytes raw, struct api_request *request,
     };
     int rv = TERM_MATCH(raw, AS_CLOSED_MAP(keys, &key));
 
+    (void)request;
+
     if (key.size > 0 && key.size <= KEY_SIZE_MAX) {
         TERM_PUT_TUPLE(reason, OF_ATOM("budget"), OF_RAW(key));
         return ERR_BADARG;
     }
-    arguments_need_version(request, BUDGET_SINCE);
     /* cppcheck-suppress knownConditionTrueFalse ; a pattern writes it */
     return rv == 0 && (limit > 0 || term_count(raw) == 0)
                ? 0

@@ -87,29 +87,19 @@
 
 #define A(...) {__VA_ARGS__}
 
-#define ROW(type, since, module, function, arity, route, right, arguments, \
-            options)                                                       \
-    {module,      NAME(function), arity,     API_##type,                   \
+#define ROW(type, module, function, arity, route, right, arguments, options) \
+    {module,      NAME(function), arity,     API_##type,                     \
      API_##route, RIGHT_##right,  arguments, options},
 
-#define ROWS(type, since, module, function, arity, route, right, arguments,  \
-             options, with_options)                                          \
-    {module,      NAME(function), arity,     API_##type,                     \
-     API_##route, RIGHT_##right,  arguments, (options) & API_ACCEPTS_LOCKS}, \
-        {module,      NAME(function), (arity) + 1,  API_##type,              \
+#define ROWS(type, module, function, arity, route, right, arguments, options, \
+             with_options)                                                    \
+    {module,      NAME(function), arity,     API_##type,                      \
+     API_##route, RIGHT_##right,  arguments, (options) & API_ACCEPTS_LOCKS},  \
+        {module,      NAME(function), (arity) + 1,  API_##type,               \
          API_##route, RIGHT_##right,  with_options, options},
 
 /* NOLINTNEXTLINE(misc-redundant-expression): most rows have no such bit */
 static const struct api_function functions[] = {API_TABLE(ROW, ROWS, ROWS)};
-
-uint32_t api_since(enum api_type type)
-{
-#define SINCE(type, since, ...) [API_##type] = (since),
-    static const uint32_t versions[] = {API_TABLE(SINCE, SINCE, API_NO_TYPE)};
-#undef SINCE
-
-    return versions[type];
-}
 
 #define FATE_WITH_READ(row)    FATE_NONE
 #define FATE_WITH_SELECT(row)  FATE_NONE
@@ -118,7 +108,7 @@ uint32_t api_since(enum api_type type)
 #define FATE_WITH_NAME(row)    (row)
 #define FATE_WITH_AGENT(row)   (row)
 #define FATE_WITH_MANAGE(row)  (row)
-#define FATE(type, since, module, function, arity, route, right, ...) \
+#define FATE(type, module, function, arity, route, right, ...) \
     [API_##type] = FATE_WITH_##right(FATE_OF_##type),
 
 enum api_fate api_fate(enum api_type type)

@@ -116,10 +116,6 @@ struct api_function {
     uint64_t options; /* API_OPTION_..., or-ed */
 };
 
-/* Returns the cluster version since which every member knows this type. Before,
- * the call is not forwarded. */
-uint32_t api_since(enum api_type type);
-
 /* Returns a function, which is static, or NULL. */
 const struct api_function *api_lookup(struct bytes module,
                                       struct bytes function, uint32_t arity);

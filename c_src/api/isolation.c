@@ -10,10 +10,7 @@
 #include "registry/policy.h"
 
 enum {
-    ISOLATION_SINCE = 4, /* a cluster version */
-    SEND_SINCE = 5,      /* of the key `send` */
-    LIMITS_SINCE = 6,    /* of the key `limits` */
-    KEY_SIZE_MAX = 64,   /* bytes of a key that an error repeats */
+    KEY_SIZE_MAX = 64, /* bytes of a key that an error repeats */
     POLICY_SIZE_MAX = REGISTRY_OPTIONS_SIZE_MAX - 1024,
 };
 
@@ -46,8 +43,5 @@ int arguments_policy(struct bytes raw, struct api_request *request,
         REGISTRY_SPEC_SIZE_MAX - ISOLATION_WRAPPER_SIZE_MAX) {
         return arguments_fail(reason, "spec");
     }
-    arguments_need_version(request, term_has(raw, "send") ? SEND_SINCE
-                                                          : ISOLATION_SINCE);
-    arguments_need_version(request, term_has(raw, "limits") ? LIMITS_SINCE : 0);
     return 0;
 }

@@ -74,25 +74,14 @@ static const char *chain_tag(struct bytes options)
 }
 
 /* That of a chained sandbox is {Tag, Priority}, with the tag of chain_tag(),
- * and that of a lock {lock, Priority}. So members of earlier releases, which
- * can't use its state, refuse the record. */
+ * and that of a lock {lock, Priority}. */
 static int read_priority(struct bytes raw, void *arg)
 {
     struct api_request *request = arg;
 
     if (options_are_chained(request->options)) {
-        request->since = options_need_version_5(request->options)
-                             ? API_PERIODIC_SINCE
-                             : API_CHAIN_SINCE;
-        if (options_have_job_options(request->options)) {
-            request->since = OUTBOX_JOB_OPTIONS_SINCE;
-        }
-        if (options_have_job_states(request->options)) {
-            request->since = OUTBOX_JOB_STATES_SINCE;
-        }
         raw = term_untag(raw, chain_tag(request->options));
     } else if (options_are_of_lock(request->options)) {
-        request->since = LOCKS_SINCE;
         raw = term_untag(raw, "lock");
     }
     return TERM_MATCH(raw, AS_U8_IN(&request->priority, 0, API_PRIORITY_MAX));

@@ -25,9 +25,6 @@ static int read_profile(struct bytes raw, void *arg)
     for (size_t i = 0; i < sizeof(profiles) / sizeof(profiles[0]); i++) {
         if (term_is(raw, profiles[i].name)) {
             request->profile = profiles[i].profile;
-            if (request->profile == PLACEMENT_BALANCED) {
-                arguments_need_version(request, API_PLACEMENT_SINCE);
-            }
             return 0;
         }
     }
@@ -105,9 +102,7 @@ static int read_placement(struct bytes raw, struct api_request *request,
     struct bytes wrong;
     int rv = demands_read(raw, &demands, &wrong);
 
-    arguments_need_version(request, demands.close_to.size > 0
-                                        ? API_CLOSE_TO_SINCE
-                                        : API_PLACEMENT_SINCE);
+    (void)request;
     if (rv == ERR_NOT_FOUND) {
         return arguments_fail_key(reason, wrong);
     }
@@ -119,7 +114,7 @@ static int read_placement(struct bytes raw, struct api_request *request,
 }
 
 /* Reads true, false, or #{max_age => Ms | infinity, max_size => Bytes}. */
-static int read_history(struct bytes raw, void *request)
+static int check_history(struct bytes raw, void *arg)
 {
     struct bytes wrong;
     uint64_t limit;
@@ -128,7 +123,7 @@ static int read_history(struct bytes raw, void *request)
         {"max_size", AS_U64_IN(&limit, 1, API_STATE_SIZE_MAX)},
     };
 
-    arguments_need_version(request, API_CHAIN_SINCE);
+    (void)arg;
     return term_is(raw, "true") || term_is(raw, "false") ||
                    TERM_MATCH(raw, AS_CLOSED_MAP(keys, &wrong)) == 0
                ? 0
@@ -136,11 +131,11 @@ static int read_history(struct bytes raw, void *request)
 }
 
 /* Reads the name of an application, an atom. */
-static int read_app(struct bytes raw, void *request)
+static int check_app(struct bytes raw, void *arg)
 {
     struct bytes name;
 
-    arguments_need_version(request, API_CHAIN_SINCE);
+    (void)arg;
     return term_is(raw, "nil") || term_is(raw, "undefined")
                ? ERR_BADARG
                : TERM_MATCH(raw, AS_ATOM_IN(&name, 1, RELEASE_APP_SIZE_MAX));
@@ -207,14 +202,6 @@ static int check_await_starts(struct bytes raw, void *arg)
                : TERM_MATCH(raw, AS_U64_IN(&ms, 1, API_TIMEOUT_MS_MAX));
 }
 
-struct noted {
-    bool needs_chains;
-    bool needs_version_5;
-    bool needs_version_6;
-    bool needs_version_7;
-    uint8_t resolves;
-};
-
 #define AS_TTL(request) \
     AS_U32_IN(&(request)->ttl_ms, LOCK_TTL_MS_MIN, LOCK_TTL_MS_MAX)
 #define AS_HOLDER(request) \
@@ -226,7 +213,7 @@ struct noted {
     AS_NOTED(&(request)->has_ephemeral, AS_BOOL(&(request)->is_ephemeral))
 
 static int read_options(struct bytes raw, struct api_request *request,
-                        struct noted *noted, struct buf *reason)
+                        uint8_t *resolves, struct buf *reason)
 {
     struct bytes atom; /* read later from `options`, like `number` */
     uint64_t number;
@@ -269,28 +256,25 @@ static int read_options(struct bytes raw, struct api_request *request,
          AS_RAW_IN(&request->spec, 0, REGISTRY_SPEC_SIZE_MAX)},
         {IF(SPEC, "if_spec"), AS_U64(&number)},
         {IF(CHECKPOINT, "tree"), AS_ARGUMENT(arguments_tree)},
-        {IF(CHAIN, "history"), AS_CALL(read_history, request)},
-        {IF(CHAIN, "timers"), AS_SWITCH(&noted->needs_chains)},
+        {IF(CHAIN, "history"), AS_CALL(check_history, NULL)},
+        {IF(CHAIN, "timers"), IS_ATOM("true")},
         /* A large tree sets `auto` itself (quorate_writer.erl). */
-        {IF(CHAIN, "patches"),
-         AS_NOTED(&noted->needs_chains, AS_WORD(NULL, "true", "auto"))},
+        {IF(CHAIN, "patches"), AS_WORD(NULL, "true", "auto")},
         /* A server sets such an option before it first uses the feature. */
-        {IF(CHAIN, "periodic_timers"), AS_SWITCH(&noted->needs_version_5)},
-        {IF(CHAIN, "outbox"), AS_SWITCH(&noted->needs_version_5)},
-        {IF(CHAIN, "job_options"), AS_SWITCH(&noted->needs_version_6)},
-        {IF(CHAIN, "long_request_ids"), AS_SWITCH(&noted->needs_version_6)},
-        {IF(CHAIN, "job_states"), AS_SWITCH(&noted->needs_version_7)},
-        {IF(CHAIN, "job_status"),
-         AS_NOTED(&noted->needs_version_7, AS_CALL(check_job_status, NULL))},
+        {IF(CHAIN, "periodic_timers"), IS_ATOM("true")},
+        {IF(CHAIN, "outbox"), IS_ATOM("true")},
+        {IF(CHAIN, "job_options"), IS_ATOM("true")},
+        {IF(CHAIN, "long_request_ids"), IS_ATOM("true")},
+        {IF(CHAIN, "job_states"), IS_ATOM("true")},
+        {IF(CHAIN, "job_status"), AS_CALL(check_job_status, NULL)},
         {IF(CHAIN, "unfinished_starts"),
          AS_CALL(check_unfinished_starts, NULL)},
         {IF(CHAIN, "timers_held"), AS_U64(&number)},
         {IF(HOLD_TIMERS, "hold_timers"), AS_CALL(read_hold_timers, request)},
         {IF(STARTS, "await_starts"), AS_CALL(check_await_starts, NULL)},
-        {IF(CHAIN, "app"), AS_CALL(read_app, request)},
-        {IF(STORE, "store"),
-         AS_NOTED(&noted->needs_chains, AS_WORD(NULL, "members", "postgres"))},
-        {IF(HOW, "how"), AS_WORD(&noted->resolves, "take", "resolve")},
+        {IF(CHAIN, "app"), AS_CALL(check_app, NULL)},
+        {IF(STORE, "store"), AS_WORD(NULL, "members", "postgres")},
+        {IF(HOW, "how"), AS_WORD(resolves, "take", "resolve")},
         {IF(PLACEMENT, "placement"), AS_ARGUMENT(read_placement)},
         /* Every function with options takes it, with any value. */
         {"traceparent", AS_RAW(&request->traceparent)},
@@ -313,7 +297,7 @@ static struct bytes pair_with(struct bytes map, struct bytes value)
 int arguments_options(struct bytes raw, struct api_request *request,
                       struct buf *reason)
 {
-    struct noted noted = {.resolves = 0};
+    uint8_t resolves = 0;
     struct bytes spec = bytes_of(NULL, 0);
     int rv;
 
@@ -323,21 +307,11 @@ int arguments_options(struct bytes raw, struct api_request *request,
     if (raw.size - spec.size > REGISTRY_OPTIONS_SIZE_MAX) {
         return arguments_fail(reason, "options");
     }
-    rv = read_options(raw, request, &noted, reason);
-    arguments_need_version(request, noted.needs_chains ? API_CHAIN_SINCE : 0);
-    arguments_need_version(request,
-                           noted.needs_version_5 ? API_PERIODIC_SINCE : 0);
-    arguments_need_version(
-        request, noted.needs_version_6 ? OUTBOX_JOB_OPTIONS_SINCE : 0);
-    arguments_need_version(request,
-                           noted.needs_version_7 || request->only_marked
-                               ? OUTBOX_JOB_STATES_SINCE
-                               : 0);
+    rv = read_options(raw, request, &resolves, reason);
     if (request->has_wait || request->has_ephemeral) {
-        arguments_need_version(request, LOCK_QUEUES_SINCE);
         request->timeout_ms += term_has(raw, "timeout") ? 0 : request->wait_ms;
     }
-    request->how = noted.resolves != 0 ? COPY_RESOLVE : COPY_TAKE;
+    request->how = resolves != 0 ? COPY_RESOLVE : COPY_TAKE;
     if (request->traceparent.size > 0) {
         request->traceparent = pair_with(raw, request->traceparent);
     }

@@ -46,7 +46,6 @@ static int take_state(struct bytes raw, struct api_request *request,
         request->is_chain = true;
     } else if (takes_chain(request->type) && stored_unwrap(raw, &raw)) {
         request->is_chain = true;
-        request->since = API_CHAIN_SINCE;
     }
     return take_term(raw, API_STATE_SIZE_MAX, "state", &request->state, reason);
 }
@@ -162,7 +161,6 @@ static int take_checkpoint(struct bytes raw, struct api_request *request,
     int rv = TERM_MATCH(raw, IS_ATOM_OR("manual", AS_CLOSED_MAP(keys, &name)));
 
     if (term_has_type(raw, ETF_PID)) {
-        arguments_need_version(request, API_CHECKPOINT_PID_SINCE);
         request->meta = bytes_of(empty_map, sizeof(empty_map));
         return take_term(raw, REGISTRY_PID_SIZE_MAX, "pid", &request->pid,
                          reason);
@@ -312,7 +310,6 @@ static void set_defaults(struct api_request *request,
         .function = function,
         .type = function->type,
         .route = function->route,
-        .since = api_since(function->type),
         .timeout_ms = API_TIMEOUT_MS_DEFAULT,
         .options = {.data = empty_map, .size = sizeof(empty_map)},
         .profile = PLACEMENT_SPREAD,

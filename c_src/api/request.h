@@ -24,12 +24,7 @@ enum {
     API_RF_DEFAULT = 3,
     API_PRIORITY_DEFAULT = 5,
     API_PRIORITY_MAX = 9,
-    API_PLACEMENT_SINCE = 3,      /* the option, a cluster version */
-    API_CLOSE_TO_SINCE = 4,       /* its key `close_to` */
-    API_CHAIN_SINCE = 4,          /* history, timers and patches */
-    API_PERIODIC_SINCE = 5,       /* periodic timers */
-    API_CHECKPOINT_PID_SINCE = 8, /* schedule_checkpoints(Id, Pid) */
-    API_LIMIT_MAX = 10000,        /* rows in an answer; also the default */
+    API_LIMIT_MAX = 10000, /* rows in an answer; also the default */
     API_META_SIZE_MAX = 16 * 1024,
     API_STATE_SIZE_MAX = 64 * 1024 * 1024,
     API_NODES_MAX = 256,          /* names in one list */
@@ -109,7 +104,6 @@ struct api_request {
     const struct api_function *function;
     enum api_type type;
     enum api_route route; /* API_LOCAL if the caller asked for a local read */
-    uint32_t since;       /* the cluster version that it needs */
     uint32_t timeout_ms;
     struct bytes traceparent; /* that option: its raw key and value; or empty */
 

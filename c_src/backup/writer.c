@@ -25,13 +25,12 @@ static struct backup_name next_name(const struct repository *repository)
 }
 
 void backup_writer_init(struct backup_writer *writer,
-                        struct repository *repository,
-                        enum object_format format)
+                        struct repository *repository)
 {
     uint64_t seed;
 
-    *writer = (struct backup_writer){
-        .repository = repository, .format = format, .part_size = PART_SIZE};
+    *writer = (struct backup_writer){.repository = repository,
+                                     .part_size = PART_SIZE};
     writer->summary.name = next_name(repository);
     writer->summary.series = writer->summary.name;
     buf_init(&writer->manifest, OBJECT_SIZE_MAX / 2);
@@ -50,8 +49,7 @@ int backup_writer_follow(struct backup_writer *writer,
     rv = rv != 0 ? rv
                  : backup_reader_find_packs(&writer->base,
                                             &writer->repository->backups);
-    if (rv != 0 ||
-        (writer->format == OBJECT_FORMAT_1 && manifest->part_count > 0)) {
+    if (rv != 0) {
         backup_reader_close(&writer->base);
         writer->base = (struct backup_reader){.repository = NULL};
         return rv;
@@ -232,7 +230,7 @@ static int write_items(struct backup_writer *writer, struct object_name name,
                                    buf_bytes(&writer->manifest), &frame);
     rv = rv != 0
              ? rv
-             : repository_put_as(writer->repository, name.text, writer->format,
+             : repository_put_as(writer->repository, name.text, OBJECT_FORMAT_2,
                                  buf_bytes(&frame), ret_size);
     writer->summary.written_size += *ret_size;
     buf_close(&frame);
@@ -301,9 +299,7 @@ int backup_writer_reach(struct backup_writer *writer, struct bytes id)
     } else if (index < base->part_count && base->parts[index].size < 2 * size) {
         size *= 3;
     }
-    return writer->format != OBJECT_FORMAT_1 && writer->manifest.size >= size
-               ? flush_part(writer, id)
-               : 0;
+    return writer->manifest.size >= size ? flush_part(writer, id) : 0;
 }
 
 /* --- The end -------------------------------------------------------------- */
@@ -315,9 +311,7 @@ static int write_manifest(struct backup_writer *writer)
     int rv = buf_error(&writer->objects);
 
     buf_put_bytes(&writer->manifest, buf_bytes(&writer->objects));
-    if (writer->format != OBJECT_FORMAT_1) {
-        manifest_put_basis(&writer->manifest, &writer->basis);
-    }
+    manifest_put_basis(&writer->manifest, &writer->basis);
     summary->manifest_size = writer->manifest.size;
     summary->manifest_digest =
         crypto_sha256(buf_bytes(&writer->manifest), bytes_of(NULL, 0));
@@ -368,9 +362,10 @@ int backup_writer_commit(struct backup_writer *writer)
     buf_init(&payload, SUMMARY_SIZE_MAX);
     summary_encode(&payload, &writer->summary);
     rv = buf_error(&payload);
-    rv = rv != 0 ? rv
-                 : repository_put_as(writer->repository, name.text,
-                                     writer->format, buf_bytes(&payload), NULL);
+    rv = rv != 0
+             ? rv
+             : repository_put_as(writer->repository, name.text, OBJECT_FORMAT_2,
+                                 buf_bytes(&payload), NULL);
     buf_close(&payload);
     writer->is_committed = rv == 0;
     return rv;

@@ -16,7 +16,6 @@ struct backup_writer {
     struct repository *repository;
     /* The caller sets the cluster, the epochs and the times. */
     struct backup_summary summary;
-    enum object_format format;
     size_t part_size;            /* at which a part ends */
     struct manifest_basis basis; /* the caller sets the epoch */
     /* The entries since the last part. After all entries the caller may append
@@ -39,8 +38,7 @@ struct backup_writer {
 
 /* Begins a full backup. The caller closes the writer. */
 void backup_writer_init(struct backup_writer *writer,
-                        struct repository *repository,
-                        enum object_format format);
+                        struct repository *repository);
 
 /* Makes it an incremental backup, before anything is added. After an error it
  * is a full backup still. */

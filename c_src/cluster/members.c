@@ -264,17 +264,3 @@ bool member_is_embedded_in(const struct member *member, struct bytes node)
            bytes_equal(bytes_of(name.data, prefix.size), prefix) &&
            bytes_equal(bytes_of(name.data + prefix.size, node.size), node);
 }
-
-bool members_all_have(const struct members *members, const struct member *self,
-                      unsigned flags)
-{
-    for (uint32_t i = 0; i < members->count; i++) {
-        const struct member *member = members->members[i];
-
-        if ((member == self || member->is_up) &&
-            (member->flags & flags) != flags) {
-            return false;
-        }
-    }
-    return true;
-}

@@ -37,15 +37,15 @@ enum member_flag {
     /* Whether any one voter could leave now; neither: it doesn't know. */
     MEMBER_COVERED = 64,
     MEMBER_UNCOVERED = 128,
-    /* Its copy of the states has failed, and not succeeded since. From cluster
-     * version 7. */
+    /* Its copy of the states has failed, and not succeeded since. */
     MEMBER_CANNOT_COPY = 256,
-    MEMBER_FAILS_OVER = 512,    /* it has `postgres_failover` */
-    MEMBER_HOLDS_WORK = 1024,   /* it has a database, and knows `hold_work` */
-    MEMBER_HOLDS_TIMERS = 2048, /* it and its workers know `hold_timers` */
-    MEMBER_DISK_FAILED = 4096,  /* see node/monitoring/disk_watch.c */
-    MEMBER_KNOWS_TREES = 8192,  /* every member since 0.9.0 */
-    MEMBER_KNOWS_KEEP_SIZE = MEMBER_KNOWS_TREES,
+    MEMBER_FAILS_OVER = 512,   /* it has `postgres_failover` */
+    MEMBER_DISK_FAILED = 4096, /* see node/monitoring/disk_watch.c */
+    /* Members of 0.13 refuse some calls while a peer lacks one of these three.
+     */
+    MEMBER_HOLDS_WORK = 1024,
+    MEMBER_HOLDS_TIMERS = 2048,
+    MEMBER_KNOWS_TREES = 8192,
     MEMBER_KEEPS_SIZE = 16384, /* it is leaving, but only for a successor */
     MEMBER_STORE_FAILS = 32768 /* it has been unable to write for a while */
 };
@@ -186,9 +186,5 @@ uint32_t members_up(const struct members *members);
 struct spread members_spread(const struct members *members);
 
 void members_check(const struct members *members); /* the invariants */
-
-/* Returns whether `self` and all members that are up have these flags. */
-bool members_all_have(const struct members *members, const struct member *self,
-                      unsigned flags);
 
 #endif

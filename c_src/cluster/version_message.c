@@ -17,6 +17,7 @@ void version_message_encode(struct buf *buf,
                             const struct version_message *message)
 {
     fields_put(buf, message_fields, message);
+    buf_put_u32(buf, message->floor);
 }
 
 int version_message_decode(struct bytes bytes,
@@ -28,6 +29,7 @@ int version_message_decode(struct bytes bytes,
     if (!fields_take(&fields, message_fields, &message)) {
         return ERR_MALFORMED;
     }
+    message.floor = fields_more(&fields) ? take_u32(&fields) : 0;
     *ret_message = message;
     return 0;
 }

@@ -1,9 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The message `version`, by which members agree on the version of their
- * cluster. Members of version 1 neither send nor read it, so a member that
- * sends none knows version 1 only.
+ * cluster.
  *
- *   word:8 known:32 cluster:32 target:32 term:64 is_held:8
+ *   word:8 known:32 cluster:32 target:32 term:64 is_held:8 [floor:32]
  *
  * Further bytes are for later versions, and ignored. */
 #ifndef QUORATE_CLUSTER_VERSION_MESSAGE_H
@@ -23,10 +22,12 @@ enum version_word {
 struct version_message {
     enum version_word word;
     uint32_t known;   /* the highest version that the sender knows */
-    uint32_t cluster; /* that of its cluster; 1 for a peer of another one */
+    uint32_t cluster; /* the one that it has applied; 0.13 tells a peer of
+ another cluster 1 */
     uint32_t target;  /* PREPARE, READY */
     uint64_t term;    /* idem: of the leader that sent PREPARE */
     bool is_held;     /* a caller holds the version at this member */
+    uint32_t floor;   /* the lowest in which it serves; 0.13 has none: 0 */
 };
 
 void version_message_encode(struct buf *buf,

@@ -327,8 +327,7 @@ static struct voter_plan plan_leaving(const struct voter_plan_input *input)
         if (next == NULL) {
             break;
         }
-        if (input->keeps_spread && first != NULL &&
-            first->stopping_ms < input->settings.spread_ms &&
+        if (first != NULL && first->stopping_ms < input->settings.spread_ms &&
             voter_spread_has_better(input, &plan.target, member->id, next)) {
             return none;
         }
@@ -413,8 +412,7 @@ static bool is_to_drop(const struct voter_plan_input *input,
 static bool is_to_renew(const struct voter_plan_input *input,
                         const struct voter_plan_member *member)
 {
-    return input->keeps_spread && member->has_left && !member->is_named &&
-           voter_plan_stays(member) &&
+    return member->has_left && !member->is_named && voter_plan_stays(member) &&
            member->since_ms >= input->settings.well_ms &&
            leaver(input, input->now, true) == NULL;
 }

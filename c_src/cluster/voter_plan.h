@@ -81,10 +81,9 @@ struct voter_plan_input {
     bool may_shrink; /* it has takeovers, and needn't have three nodes */
     /* For changes that only improve the spread: */
     uint64_t leader;
-    bool is_calm;      /* no member has come or gone for a while */
-    bool is_complete;  /* all states have their replicas */
-    bool needs_copy;   /* the members store states */
-    bool keeps_spread; /* all members follow voter_plan_successors() */
+    bool is_calm;     /* no member has come or gone for a while */
+    bool is_complete; /* all states have their replicas */
+    bool needs_copy;  /* the members store states */
 };
 
 enum voter_plan_type {

@@ -266,9 +266,7 @@ static uint64_t find_needed(const struct voter_plan_input *input)
 {
     uint64_t needed = find_swap(input, WAITING).gains;
 
-    for (uint32_t i = 0;
-         needed == 0 && input->keeps_spread && i < input->now->voter_count;
-         i++) {
+    for (uint32_t i = 0; needed == 0 && i < input->now->voter_count; i++) {
         const struct vacancy vacancy =
             vacancy_of(input, input->now, input->now->voters[i]);
         const struct choice waiting =

@@ -62,12 +62,6 @@ bool worker_process_has_job_states(struct bytes bytes)
     return (worker_process_decode(bytes).features & WORKER_HAS_JOB_STATES) != 0;
 }
 
-bool worker_process_has_durable_trees(struct bytes bytes)
-{
-    return (worker_process_decode(bytes).features & WORKER_HAS_DURABLE_TREES) !=
-           0;
-}
-
 bool worker_process_is_on(const struct worker_process *process,
                           struct bytes boot_id, struct bytes space)
 {

@@ -24,7 +24,9 @@ enum {
     WORKER_HAS_JOB_OPTIONS = 4,    /* registry/outbox.h */
     WORKER_HAS_JOB_STATES = 8,     /* idem; since cluster version 7 */
     WORKER_HAS_DURABLE_TREES = 16, /* no rule of the log reads this */
-    WORKER_CONNECTS_MANUALLY = 32, /* nor this: it has `dist_auto_connect` */
+    /* Every worker has these. The log and members of 0.13 still read them. */
+    WORKER_CAPABILITIES = 31,
+    WORKER_CONNECTS_MANUALLY = 32, /* it has `dist_auto_connect` */
 };
 
 struct worker_process {
@@ -57,9 +59,6 @@ bool worker_process_has_job_options(struct bytes bytes);
 
 /* Returns whether it may get sandboxes with the option `job_states`. */
 bool worker_process_has_job_states(struct bytes bytes);
-
-/* Returns whether it may get trees with the option `durable`. */
-bool worker_process_has_durable_trees(struct bytes bytes);
 
 /* Returns whether `pid` is a process number in the system with these texts. */
 bool worker_process_is_on(const struct worker_process *process,

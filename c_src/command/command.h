@@ -63,9 +63,15 @@ enum {
     COMMAND_VERSION_8 = 8,
     /* README.md lists its commands and rules. */
     COMMAND_VERSION_9 = 9,
-    /* The newest that this program knows. */
+    /* The lowest version in which members serve (node/membership/floor.h). The
+     * earlier ones remain for the replay of old logs. */
+    COMMAND_VERSION_FLOOR = COMMAND_VERSION_9,
+    /* The newest that has rules here. */
     COMMAND_VERSION_MAX = COMMAND_VERSION_9
 };
+
+/* Returns the newest version that this program knows. */
+uint32_t command_version_known(void);
 
 /* A command. command_table.h lists the fields of each type; a command uses at
  * most one member of the union. Bytes are borrowed. */

@@ -8,6 +8,14 @@
 #include "command/command.h"
 #include "registry/releases.h"
 
+/* Replica sets have numbers, which replicas promise. Not at the beginning of an
+ * old log. */
+static inline bool
+mode_numbers_replica_sets(const struct command_machine *machine)
+{
+    return machine->version >= COMMAND_VERSION_3;
+}
+
 /* A new cluster waits for its first members. */
 static inline bool mode_awaits_members(const struct command_machine *machine)
 {

@@ -93,7 +93,7 @@ static int load_version(struct snapshot_load *load, struct fields *fields)
         load->record_count != 1 || machine->version < load->version) {
         return ERR_MALFORMED;
     }
-    return machine->version > COMMAND_VERSION_MAX ? ERR_UNSUPPORTED : 0;
+    return machine->version > command_version_known() ? ERR_UNSUPPORTED : 0;
 }
 
 /* Reads a recovery. It comes before all epochs, which are checked against

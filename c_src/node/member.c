@@ -130,7 +130,7 @@ static void catch_up(struct node *node)
     struct lifecycle *lifecycle = node->lifecycle;
 
     if (!node->is_ready && !lifecycle->is_catching_up &&
-        consensus_leader(node) != 0) {
+        consensus_leader(node) != 0 && node_is_at_floor(node)) {
         lifecycle->is_catching_up = true;
         lifecycle->catch_up.done = caught_up;
         consensus_read(node, &lifecycle->catch_up);
@@ -153,7 +153,8 @@ static void announce_serving(struct node *node)
         tell_supervisor(node);
         return;
     }
-    if (merging_is_beginning(node) || consensus_leader(node) == 0 ||
+    if (!node_is_at_floor(node) || merging_is_beginning(node) ||
+        consensus_leader(node) == 0 ||
         node->machine.applied_index < consensus_commit_index(node)) {
         return;
     }

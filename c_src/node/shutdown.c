@@ -175,7 +175,6 @@ static struct remains find_remains(struct node *node)
         return remains;
     }
     if (!member_leaves(node->self) ||
-        node->machine.version < COMMAND_VERSION_3 ||
         !(outlook.can_continue ||
           (has_begun && (has_lost_member(node) || has_staying_leader(node))))) {
         remains.dependents.to_move = 0;

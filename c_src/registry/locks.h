@@ -18,8 +18,6 @@
 #include "registry/registry.h"
 
 enum {
-    LOCKS_SINCE = 8,       /* the cluster version */
-    LOCK_QUEUES_SINCE = 9, /* `wait` and `ephemeral` */
     LOCKS_HELD_MAX = 100000,
     LOCK_TTL_MS_MIN = 1000,
     LOCK_TTL_MS_DEFAULT = 10000,

@@ -16,9 +16,6 @@
 
 #include <stdint.h>
 
-/* Cluster versions. */
-enum { OUTBOX_JOB_OPTIONS_SINCE = 6, OUTBOX_JOB_STATES_SINCE = 7 };
-
 enum outbox_restore {
     OUTBOX_BACKUP,
     OUTBOX_COPY,

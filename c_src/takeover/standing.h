@@ -21,7 +21,6 @@ struct standing {
     uint64_t restored_ms;
     uint64_t states_in_database;
     uint64_t states_on_members;
-    bool knows_rule; /* the cluster version is 7 or later */
     bool awaits_members;
     bool is_merging;      /* into another cluster */
     bool is_merge_target; /* sandboxes of another cluster are arriving */

@@ -244,8 +244,7 @@ const char *successor_why(const struct successor *successor,
 
 static bool may_adopt_here(const struct standing *me)
 {
-    return me->is_held && me->leads && me->has_quorum && !me->is_merging &&
-           me->knows_rule;
+    return me->is_held && me->leads && me->has_quorum && !me->is_merging;
 }
 
 /* A leader beats or adopts instead, and the only voter is about to lead. But a

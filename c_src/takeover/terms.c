@@ -50,7 +50,7 @@ static enum pg_obstacle obstacle_of_terms(const struct standing *me)
 {
     enum pg_obstacle obstacle = terms_find_obstacle(me);
 
-    if (!me->settings->postgres_failover || !me->knows_rule) {
+    if (!me->settings->postgres_failover) {
         return PG_OBSTACLE_NO_RULE;
     }
     return obstacle == PG_OBSTACLE_NONE && me->log->rule == LEASE_RULE_OFF
@@ -83,7 +83,7 @@ uint64_t terms_passed_ms(const struct row_sighting *last, uint64_t now_us)
 
 bool terms_begin_with_rule(const struct standing *me)
 {
-    return me->settings->postgres_failover && me->has_terms && me->knows_rule &&
+    return me->settings->postgres_failover && me->has_terms &&
            terms_find_obstacle(me) == PG_OBSTACLE_NONE;
 }
 
@@ -102,7 +102,7 @@ enum lease_rule terms_wanted_rule(const struct standing *me,
                                                       : me->log->rule;
     }
     if (me->log->rule == LEASE_RULE_OFF &&
-        (!me->knows_rule || me->awaits_members || me->log->is_adopting ||
+        (me->awaits_members || me->log->is_adopting ||
          terms_find_obstacle(me) != PG_OBSTACLE_NONE)) {
         return LEASE_RULE_OFF;
     }

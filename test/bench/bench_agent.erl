@@ -24,6 +24,7 @@ init(Member, Parent) ->
         capacity => #{cpu => 0, memory => 0},
         os => #{},
         running => [],
+        connects_manually => false,
         names => []
     }),
     receive

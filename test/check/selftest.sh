@@ -181,6 +181,11 @@ fresh
 mkdir -p "$work/tree/c_src/node/states/disk"
 append c_src/node/states/disk/deletion.c 'void two(void) { state_db_delete(0); }'
 accepts banned
+for test in 'version >= COMMAND_VERSION_8' 'node->machine.version < 5'; do
+    fresh
+    append c_src/base/one.c "bool two = $test;"
+    refuses 'one.c:8:.*FLOOR' banned
+done
 fresh
 append c_src/base/one.c '/* TO''DO: more */'
 refuses 'one.c:8:.*TO''DO' banned

@@ -111,7 +111,6 @@ static void take_status(struct bytes map, struct cluster_view *view)
                       ? BACKUPS_RESTORING
                       : BACKUPS_RUNNING;
     view->awaits_restore = term_get_bool(map, "awaits_restore");
-    view->holds_timers = term_get_bool(map, "holds_timers");
     view->is_hold_pending = term_get_bool(map, "hold_pending");
     view->is_cutoff_pending = term_get_bool(map, "cutoff_pending");
     view->since = term_get_u64(map, "since");
@@ -124,7 +123,6 @@ static void take_status(struct bytes map, struct cluster_view *view)
     take_text(term_get(map, "last_backup"), "name", view->last_name,
               sizeof(view->last_name));
     take_past(map, view);
-    /* A member of an earlier release lists none. */
     TERM_FOREACH (row, term_get(map, "repositories")) {
         take_repository(&view->used, row);
     }
@@ -160,35 +158,11 @@ int cluster_view_ask(struct member_session *session,
                : rv;
 }
 
-/* Returns false if the version is held, or a member is too old for backups. */
-static bool may_rise(struct bytes versions)
-{
-    bool may =
-        !term_get_bool(versions, "held") && term_has(versions, "members");
-
-    TERM_FOREACH_PAIR (known, term_get(versions, "members")) {
-        may = may && (term_is(known.value, "undefined") ||
-                      term_u64(known.value) >= COMMAND_VERSION_4);
-    }
-    return may;
-}
-
 int cluster_view_await(struct member_session *session, uint32_t timeout_ms,
                        struct cluster_view *ret_view)
 {
-    struct session_answer answer;
-    uint32_t refused_ms = 0; /* a new link shows version 1 for a moment */
     int rv = cluster_view_ask(session, ret_view);
 
-    for (uint32_t ms = 0; rv == 0 && ret_view->version < COMMAND_VERSION_4 &&
-                          ms < timeout_ms && refused_ms < SETTLE_MS;
-         ms += POLL_MS) {
-        rv = session_ask(session, "quorum_manager", "cluster_version", &answer);
-        refused_ms =
-            rv == 0 && may_rise(answer.term) ? 0 : refused_ms + POLL_MS;
-        rv = rv != 0 ? rv : session_pause(session, POLL_MS);
-        rv = rv != 0 ? rv : cluster_view_ask(session, ret_view);
-    }
     for (uint32_t ms = 0;
          rv == 0 && ret_view->is_taking_over && ms < timeout_ms;
          ms += POLL_MS) {
@@ -197,8 +171,7 @@ int cluster_view_await(struct member_session *session, uint32_t timeout_ms,
     }
     /* The first epoch, which identifies a cluster, follows the version.
      * Clusters of early releases have none. */
-    for (uint32_t ms = 0; rv == 0 && ret_view->version >= COMMAND_VERSION_4 &&
-                          ret_view->cluster.born == 0 &&
+    for (uint32_t ms = 0; rv == 0 && ret_view->cluster.born == 0 &&
                           ret_view->sandboxes == 0 && ms < SETTLE_MS;
          ms += POLL_MS) {
         rv = session_pause(session, POLL_MS);

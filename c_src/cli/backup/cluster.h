@@ -24,7 +24,6 @@ struct cluster_view {
     bool has_failover; /* a new cluster would continue its lineage */
     bool is_successor;
     bool is_taking_over;
-    bool holds_timers;    /* all its nodes support --hold-timers */
     bool is_hold_pending; /* node/postgres/work_hold.c */
     bool is_cutoff_pending;
     char restored_name[BACKUPS_NAME_SIZE_MAX + 1];
@@ -41,16 +40,13 @@ struct cluster_view {
 [[nodiscard]] int cluster_view_ask(struct member_session *session,
                                    struct cluster_view *ret_view);
 
-/* As cluster_view_ask(), but waits up to `timeout_ms` for a cluster version
- * that is about to be raised to 4 or more. A new cluster begins with version 1,
- * and keeps it while a member is missing or is being added. It also waits for
- * the end of a takeover. */
+/* As cluster_view_ask(), but waits up to `timeout_ms` for the end of a
+ * takeover. */
 [[nodiscard]] int cluster_view_await(struct member_session *session,
                                      uint32_t timeout_ms,
                                      struct cluster_view *ret_view);
 
-/* Asks the member what it has in memory, also without a majority. A member of
- * an earlier release has no status. */
+/* Asks the member what it has in memory, also without a majority. */
 [[nodiscard]] int cluster_view_ask_local(struct member_session *session,
                                          struct cluster_view *ret_view);
 

@@ -80,8 +80,7 @@ static int await_no_leases(struct creation *creation)
         } else if (backup_job_ms(job) - since_ms > job->options->timeout_ms) {
             return backup_fail(job, ERR_TIMEOUT,
                                "%" PRIu64 " workers have not stopped their "
-                               "sandboxes; `quorate workers` shows them. Stop "
-                               "nodes of earlier releases yourself",
+                               "sandboxes; `quorate workers` shows them",
                                view->leases);
         }
         backup_progress(job, "workers stopped", most - view->leases, most);
@@ -182,8 +181,7 @@ static int export_part(struct creation *creation, size_t index)
                                 .reach = reach,
                                 .arg = creation,
                                 .known_epoch = base->basis.epoch,
-                                .seals = creation->is_final,
-                                .has_pages = writer->format != OBJECT_FORMAT_1};
+                                .seals = creation->is_final};
     int rv = backup_writer_enter_part(writer, index);
 
     if (creation->reads_all) {
@@ -294,17 +292,14 @@ static int write_backup(struct creation *creation)
     if (rv != 0) {
         return rv;
     }
-    backup_writer_init(&creation->writer, &job->repository,
-                       creation->view.version >= COMMAND_VERSION_5
-                           ? OBJECT_FORMAT_2
-                           : OBJECT_FORMAT_1);
+    backup_writer_init(&creation->writer, &job->repository);
     creation->writer.basis.epoch = creation->view.epoch;
     rv = choose_base(creation);
     if (rv == 0 && creation->is_final) {
         rv = stop_cluster(creation);
     }
     rv = rv != 0 ? rv : export_parts(creation);
-    if (rv == 0 && creation->view.version >= COMMAND_VERSION_5) {
+    if (rv == 0) {
         rv = backup_verify_evicted(job->session, creation->writer.basis.stamps);
     }
     return rv != 0 ? rv : commit(creation);
@@ -313,11 +308,10 @@ static int write_backup(struct creation *creation)
 static int check_cluster(struct backup_job *job,
                          const struct cluster_view *view)
 {
-    if (view->version < COMMAND_VERSION_4) {
-        return backup_fail(
-            job, ERR_REFUSED,
-            "backups need cluster version 4; start all members, finish the "
-            "upgrade, and see `quorate cluster version`");
+    if (view->version < COMMAND_VERSION_FLOOR) {
+        return backup_fail(job, ERR_REFUSED,
+                           "the cluster is too old for this command; take the "
+                           "backup with the release that its members run");
     }
     if (view->phase == BACKUPS_RESTORING || view->awaits_restore) {
         return backup_fail(
@@ -372,7 +366,7 @@ static int create(struct backup_job *job)
     rv = write_backup(&creation);
     if (rv == 0) {
         put_result(&creation);
-        location_note(job, &creation.view, &creation.writer.summary.name);
+        location_note(job, &creation.writer.summary.name);
     }
     if (rv != ERR_BADARG) {
         backup_note(job, false,

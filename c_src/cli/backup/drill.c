@@ -117,7 +117,6 @@ static int restore_and_compare(struct drill *drill,
                                   drill->summary.epoch + COMMAND_EPOCH_JUMP,
                                   bytes_of("", 0));
     drill->restore_ms = backup_job_ms(drill->job);
-    exporter.has_pages = import->has_pages;
     for (size_t i = 0; rv == 0 && i <= import->reader.manifest.part_count;
          i++) {
         rv = backup_export(session, manifest_range(&import->reader.manifest, i),

@@ -348,9 +348,7 @@ int backup_export(struct member_session *session, struct id_range range,
                   const struct exporter *exporter)
 {
     struct exporter copy = *exporter;
-    int rv = exporter->has_pages ? export_pages(session, range, &copy)
-                                 : each_page(session, BACKUP_SANDBOX, range,
-                                             export_each, &copy);
+    int rv = export_pages(session, range, &copy);
 
     return rv != 0 ? rv
                    : each_page(session, BACKUP_COPY, range, export_each, &copy);
@@ -417,9 +415,8 @@ int backup_verify_evicted(struct member_session *session, uint64_t stamps)
 
         pair_u64(call, "digest", stamps);
         pair_u64(call, "bucket", bucket);
-        /* A member of an earlier release can't tell. */
-        rv = session_call_allowing(session, "undef", &answer);
-        if (rv != 0 || answer.error.size > 0) {
+        rv = session_call(session, &answer);
+        if (rv != 0) {
             return rv;
         }
         if (TERM_MATCH_TUPLE(answer.term, IS_ATOM("ok"), AS_U64(&next)) != 0 ||

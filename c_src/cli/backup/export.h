@@ -51,7 +51,6 @@ struct exporter {
     void *arg;
     uint64_t known_epoch; /* the known states were read after it; or 0 */
     bool seals;
-    bool has_pages; /* the cluster reads many states in one call */
 };
 
 /* Reads the states of the records of a range, as backup_list_records(), except
@@ -67,14 +66,14 @@ enum export_change {
 };
 
 /* Compares a part with the cluster, without reading the part or any evicted
- * sandbox. Since cluster version 5. */
+ * sandbox.  */
 [[nodiscard]] int backup_compare_part(struct member_session *session,
                                       const struct manifest *manifest,
                                       size_t index,
                                       enum export_change *ret_change);
 
 /* Fails if the stores lack an evicted sandbox, so that no page had it. `stamps`
- * is the sum of those that the pages had. Since cluster version 5. */
+ * is the sum of those that the pages had.  */
 [[nodiscard]] int backup_verify_evicted(struct member_session *session,
                                         uint64_t stamps);
 

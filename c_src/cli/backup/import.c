@@ -419,9 +419,7 @@ static int restore_part(void *arg, size_t part)
     range.after = comparison->after;
     comparison->after = range.last;
     rv = backup_list_records(comparison->session, range, compare, comparison);
-    if (rv == 0 && import->has_pages) {
-        rv = import_pages(import, comparison->session);
-    }
+    rv = rv != 0 ? rv : import_pages(import, comparison->session);
     return rv != 0 ? rv : transfer_entries(import, comparison->session);
 }
 
@@ -488,7 +486,6 @@ int import_cluster(struct import *import, struct member_session *session,
         return rv;
     }
     comparison.since = view.since;
-    import->has_pages = view.version >= COMMAND_VERSION_5;
     rv = import_each_part(import, restore_part, &comparison);
     rv = rv != 0 ? rv
                  : cluster_restore_labels(session, manifest,

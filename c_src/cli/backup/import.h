@@ -23,7 +23,6 @@ struct import {
     uint64_t cutoff_ms; /* of --hold-timers; or 0 */
     bool is_lossless;   /* the first restore of a final backup */
     bool is_of_states;  /* import_select_states() */
-    bool has_pages;     /* the cluster takes many sandboxes in one call */
     /* The results. */
     uint64_t done; /* entries that were written */
     uint64_t sandboxes;

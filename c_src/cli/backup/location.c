@@ -205,15 +205,11 @@ int location_open(struct backup_job *job, const struct cluster_view *view)
     return rv;
 }
 
-void location_note(struct backup_job *job, const struct cluster_view *view,
-                   const struct backup_name *name)
+void location_note(struct backup_job *job, const struct backup_name *name)
 {
     struct backups_repository here;
     struct term_map *call;
 
-    if (view->version < COMMAND_VERSION_5) {
-        return;
-    }
     locate(job, &here);
     call = session_begin_backup(job->session, "note_repository", 1);
     pair_u64(call, "run", job->repository.id);

@@ -15,7 +15,6 @@
 
 /* Records that the command's repository has this backup. A failure is only a
  * warning. */
-void location_note(struct backup_job *job, const struct cluster_view *view,
-                   const struct backup_name *name);
+void location_note(struct backup_job *job, const struct backup_name *name);
 
 #endif

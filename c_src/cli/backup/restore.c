@@ -426,7 +426,7 @@ static int restore_cluster(struct restoration *restoration)
                                   buf_bytes(&ancestors));
     buf_close(&ancestors);
     if (rv == 0 && !is_copy) {
-        location_note(job, target, &restoration->summary->name);
+        location_note(job, &restoration->summary->name);
         backup_dismiss_old(job, &restoration->summary->cluster);
     }
     if (rv == 0) {
@@ -470,9 +470,6 @@ static int restore(struct backup_job *job)
                                       &restoration.target);
     if (rv == 0 && local->hold_timers != 0) {
         restoration.import.cutoff_ms = sys_wall_ms();
-        rv = restoration.target.holds_timers
-                 ? 0
-                 : backup_fail(job, ERR_REFUSED, BACKUP_NO_HOLD_TIMERS);
     }
     if (rv == 0) {
         rv = backup_has_selection(job) && local->copy == 0

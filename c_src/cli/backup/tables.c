@@ -44,10 +44,7 @@ static int save(struct member_session *session,
                     bytes_of_string(table->name));
     }
     rv = session_call(session, &answer);
-    /* A table is empty while a member of an earlier release doesn't know it. */
-    if (rv != 0 || (table->since > COMMAND_VERSION_4 &&
-                    (bytes_is(answer.error, "undef") ||
-                     bytes_is(answer.error, "not_found")))) {
+    if (rv != 0) {
         return rv;
     }
     buf_init(&content, table->size_max);

@@ -70,8 +70,4 @@ struct backup_label backup_label(struct bytes id);
 void backup_note(struct backup_job *job, bool is_drill,
                  const struct backup_summary *summary);
 
-#define BACKUP_NO_HOLD_TIMERS                                                 \
-    "--hold-timers is unsupported before release 0.9.0; upgrade all members " \
-    "and workers"
-
 #endif

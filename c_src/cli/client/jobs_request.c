@@ -209,14 +209,6 @@ static struct term_map begin_call(struct client *client, const char *name,
     return map;
 }
 
-static bool lacks_timelines(struct bytes message)
-{
-    static const char refusal[] = "unknown request \"timeline\"";
-
-    message.size = size_min(message.size, strlen(refusal));
-    return bytes_is(message, refusal);
-}
-
 /* The errors of a worker are {Kind, Message}. */
 static enum cli_exit send_call(struct client *client)
 {
@@ -226,16 +218,6 @@ static enum cli_exit send_call(struct client *client)
 
     if (code != CLI_EXIT_OK || !term_has_type(message, ETF_BINARY)) {
         return client_check(client, code);
-    }
-    if (bytes_is(term_binary(message), "unknown parameter action_id")) {
-        jobs_tell(message, "--action-id is unsupported by a worker of Quorate "
-                           "0.8 or earlier; finish the upgrade");
-        return CLI_EXIT_TEMPFAIL;
-    }
-    if (lacks_timelines(term_binary(message))) {
-        jobs_tell(message, "a worker of Quorate 0.8 or earlier can't read "
-                           "timelines; try again, or finish the upgrade");
-        return CLI_EXIT_TEMPFAIL;
     }
     jobs_tell(message, "{}");
     return bytes_is(refusal_reason(answer), "badarg") ? CLI_EXIT_USAGE

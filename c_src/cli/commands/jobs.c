@@ -155,8 +155,7 @@ static void describe_job(struct buf *text, struct bytes job)
         put_line(text, value, "  {kind} {name}: {value}");
     }
     if (!term_has(job, "values")) {
-        buf_printf(text, "  no values: the server is isolated, or a worker of "
-                         "Quorate 0.7 has answered\n");
+        buf_printf(text, "  no values: the server is isolated\n");
     } else if (term_get_u64(job, "value_count") > term_count(values)) {
         put_line(text, job, "  ... of {#value_count} values; --id shows more");
     }
@@ -173,8 +172,6 @@ static const struct question values_question = {.name = "jobs",
                                                 .describe = describe_jobs};
 
 static const struct advice advice[] = {
-    {"undef", "*", CLI_EXIT_CONFIG,
-     "it runs an earlier release; ask a member of Quorate 0.7 or later"},
     {"forbidden", NULL, CLI_EXIT_CONFIG,
      "this needs the right to change states, which the role `client` lacks"},
     {0},
@@ -302,7 +299,7 @@ static bool is_confirmed(const struct options *options,
 }
 
 /* The last answer is the count. Its cursor `start` carries the id of the
- * action, unless a worker of 0.8 has counted. */
+ * action. */
 static enum cli_exit act(struct client *client, struct jobs_request *action)
 {
     struct bytes count = jobs_result(client);
@@ -348,7 +345,7 @@ static enum cli_exit count_again(struct client *client,
     return code;
 }
 
-/* Only a retry takes finished jobs. Workers of 0.7 know only `count`. */
+/* Only a retry takes finished jobs.  */
 static const char *count_name(const struct options *options)
 {
     const char *status = options->local.status;

@@ -51,7 +51,6 @@ static const char *work_text(bool holds_work, bool holds_timers)
                  "messages may repeat; --hold-timers would have held them.";
 }
 
-/* A member of 0.8.0 refuses accept/1 only if it lacks `hold_work`. */
 static void put_hold(struct term_map *map, const struct options_local *local)
 {
     if (local->hold_timers != 0) {
@@ -124,9 +123,6 @@ static void render_accepted(struct buf *text, enum options_output output,
                    term_get_u64(answer, "timeline"));
     }
     buf_printf(text, "%s\n", accepted_work(answer));
-    if (!term_has(answer, "expected")) {
-        return; /* a leader of 0.8.0 doesn't count */
-    }
     cells_fill(
         text, answer,
         "The cluster expected {#expected} states, and found {#found}, which "
@@ -141,18 +137,10 @@ static void render_accepted(struct buf *text, enum options_output output,
     }
 }
 
-static const struct advice accept_advice[] = {
-    {"badarg", "hold_work", CLI_EXIT_CONFIG,
-     "--hold-timers and --dry-run are unsupported before release 0.9.0; "
-     "upgrade all members"},
-    {0},
-};
-
 const struct question store_accept_question = {.module = "store_manager",
                                                .function = "accept",
                                                .put_call = put_accept,
-                                               .render = render_accepted,
-                                               .advice = accept_advice};
+                                               .render = render_accepted};
 
 /* Counting a large database takes several calls. A count that fails or stands
  * still doesn't prevent accepting. */
@@ -380,23 +368,6 @@ static void put_adoption(struct backup_job *job, struct bytes map)
                        term_get_u64(map, "lost_on_members") > 0;
 }
 
-/* An earlier release would ignore the option. */
-static int check_hold(struct backup_job *job)
-{
-    struct session_answer answer;
-    int rv = session_ask(job->session, "store_manager", "status", &answer);
-
-    if (rv == 0 && job->options->local.hold_timers != 0 &&
-        !term_get_bool(answer.term, "holds_timers")) {
-        return backup_fail(job, ERR_REFUSED, BACKUP_NO_HOLD_TIMERS);
-    }
-    return rv != 0 || term_has(answer.term, "hold_pending")
-               ? rv
-               : backup_fail(job, ERR_REFUSED,
-                             "--hold-work is unsupported before release 0.8.0; "
-                             "upgrade all members");
-}
-
 static int adopt(struct backup_job *job)
 {
     const struct options_local *local = &job->options->local;
@@ -405,9 +376,6 @@ static int adopt(struct backup_job *job)
 
     if (rv == 0 && local->cluster == NULL) {
         return refuse_unconfirmed(job);
-    }
-    if (rv == 0 && (local->hold_work != 0 || local->hold_timers != 0)) {
-        rv = check_hold(job);
     }
     while (rv == 0) {
         struct term_map args = term_map_begin(

@@ -59,14 +59,7 @@ static void cell_event_with_value(struct buf *text, struct bytes row,
     jobs_put_doubts(text, row, "; ", "");
 }
 
-static const struct advice advice[] = {
-    {"undef", "*", CLI_EXIT_CONFIG,
-     "it runs an earlier release; ask a member of Quorate 0.7 or later"},
-    {0},
-};
-
-const struct question timeline_question = {.read_words = jobs_read_words,
-                                           .advice = advice};
+const struct question timeline_question = {.read_words = jobs_read_words};
 
 static int print(const struct options *options, struct bytes result)
 {

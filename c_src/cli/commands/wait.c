@@ -47,9 +47,6 @@ const struct question wait_question = {
 
 static const char *missing_replicas(struct bytes status)
 {
-    if (!term_has(status, "states")) {
-        return "its release is too old to report replicas";
-    }
     /* A member whose read fails, as in an election, answers from its own log.
      * That may lack the changes that have made states depend on one disk. */
     if (!term_is(term_get(status, "consistency"), "linearizable")) {
@@ -62,9 +59,7 @@ static const char *missing_replicas(struct bytes status)
         term_get_u64(status, "states")) {
         return NULL;
     }
-    return term_get_u64(status, "cluster_version") < COMMAND_VERSION_3
-               ? "re-replication is off until all members have been upgraded"
-               : "some states lack replicas; `quorate replicas` shows how many";
+    return "some states lack replicas; `quorate replicas` shows how many";
 }
 
 const char *wait_missing_in(struct bytes status, enum options_wait wait)
@@ -122,7 +117,6 @@ static enum cli_exit ask_status(struct client *client)
     if (code != CLI_EXIT_OK) {
         return code;
     }
-    /* Older members lack the function, and answer with an error. */
     find_proxy(buf_bytes(&client->answer), &client->target);
     ask_disconnect(client);
     return ask(client, &wait_question);

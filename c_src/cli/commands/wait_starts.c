@@ -40,8 +40,7 @@ static void explain_refusal(struct client *client, struct wait_starts *starts)
         buf_printf(&client->why, "--worker needs a name such as shop@10.0.0.1");
         starts->is_final = true;
     } else {
-        buf_printf(&client->why, "it has no quorum, or its release is too old "
-                                 "to report failed starts");
+        buf_printf(&client->why, "it has no quorum");
     }
 }
 

@@ -19,32 +19,21 @@ enum {
     STARTS_MS = 2000, /* the wait for a start, without --await-starts */
 };
 
-static struct term_map begin_drain(struct member_call *call,
-                                   const struct options *options)
+static void put_drain(struct member_call *call, const struct options *options)
 {
     /* The member's time ends first, so that its answer names what is left. */
     uint32_t margin_ms = options->timeout_ms / 10;
+    struct term_map map;
 
     margin_ms = margin_ms < MARGIN_MAX_MS ? margin_ms : MARGIN_MAX_MS;
     call_put_words(call, options);
-    return call_options(call, options->timeout_ms - margin_ms);
-}
-
-static void put_drain(struct member_call *call, const struct options *options)
-{
-    struct term_map map = begin_drain(call, options);
+    map = call_options(call, options->timeout_ms - margin_ms);
 
     if (options->local.await_starts != 0) {
         pair_bool(&map, "await_starts", true);
     } else {
         pair_u64(&map, "await_starts", STARTS_MS);
     }
-}
-
-static void put_plain_drain(struct member_call *call,
-                            const struct options *options)
-{
-    (void)begin_drain(call, options);
 }
 
 static void tell_not_started(struct bytes sandboxes)
@@ -72,18 +61,11 @@ static void tell_not_started(struct bytes sandboxes)
 int worker_drain(const struct options *options)
 {
     bool must_start = options->local.await_starts != 0;
-    struct question question = worker_drain_question;
     struct client client;
     enum cli_exit code;
 
     ask_init(&client, options);
-    code = ask(&client, &question);
-    /* A member of 0.8.0 lacks the option. */
-    if (code == CLI_EXIT_OK && !must_start &&
-        bytes_is(refusal_reason(buf_bytes(&client.answer)), "badarg")) {
-        question.put_call = put_plain_drain;
-        code = ask(&client, &question);
-    }
+    code = ask(&client, &worker_drain_question);
     if (code == CLI_EXIT_OK &&
         bytes_is(refusal_reason(buf_bytes(&client.answer)), "not_started")) {
         tell_not_started(refusal_detail(buf_bytes(&client.answer)));

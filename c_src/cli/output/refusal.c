@@ -95,9 +95,6 @@ static const struct advice general[] = {
      "the cluster has the highest version that this member knows; if this is "
      "an old member, ask an upgraded one; otherwise older releases can no "
      "longer start on its data"},
-    {"held_by", "", CLI_EXIT_CONFIG,
-     "that member runs an older release, and holds the version itself; release "
-     "it there, and then here"},
     {"spare_member", NULL, CLI_EXIT_CONFIG,
      "a spare member has no log; send this to a member that `quorate members` "
      "lists, and that runs the new release"},
@@ -107,7 +104,8 @@ static const struct advice general[] = {
     {"undef", "", CLI_EXIT_CONFIG,
      "the member runs an older release; upgrade it"},
     {"refused", "too_old", CLI_EXIT_CONFIG,
-     "its release does not support the cluster version; upgrade it"},
+     "its release is too old for this cluster; upgrade it. If it is older than "
+     "0.13, roll all members and workers to 0.13 first"},
     {"store_unavailable", NULL, CLI_EXIT_TEMPFAIL,
      "the member can't use PostgreSQL; `quorate store status` shows why"},
     {"badarg", "no_postgres", CLI_EXIT_CONFIG,

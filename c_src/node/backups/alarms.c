@@ -129,8 +129,8 @@ void alarm_reads_turn(struct node *node)
 
         if (alarm == NULL || alarm->attempt.key > node->now_ms ||
             node->backups->alarms_reserved >= RESERVED_MAX ||
-            machine->version < COMMAND_VERSION_5 || !alarms_are_wanted(node) ||
-            !consensus_is_leader(node) || !consensus_is_caught_up(node)) {
+            !alarms_are_wanted(node) || !consensus_is_leader(node) ||
+            !consensus_is_caught_up(node)) {
             return;
         }
         start_read(node, alarm);

@@ -170,8 +170,7 @@ static void release(struct node *node, struct request *request,
 
 void import_note_saved(struct node *node, const struct backup_record *record)
 {
-    if (record->kind == BACKUP_SANDBOX &&
-        node->machine.version >= COMMAND_VERSION_7) {
+    if (record->kind == BACKUP_SANDBOX) {
         consensus_submit(node,
                          &(struct command){.type = COMMAND_SAVED,
                                            .id = record->id,

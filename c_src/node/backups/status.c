@@ -112,9 +112,7 @@ static void put_status(struct node *node, const struct api_request *api,
                       backups->last[BACKUPS_CREATE].failed_ms);
     pair_optional_u64(&map, "drill_failed_ms",
                       backups->last[BACKUPS_DRILL].failed_ms);
-    pair_bool(
-        &map, "holds_timers",
-        members_all_have(&node->members, node->self, MEMBER_HOLDS_TIMERS));
+    pair_bool(&map, "holds_timers", true); /* for commands of 0.13 */
     pair_bool(&map, "hold_pending", postgres_hold_is_pending(node));
     pair_bool(&map, "cutoff_pending", postgres_cutoff_is_pending(node));
     put_restore(&map, backups);

@@ -7,8 +7,8 @@
 #include "etf/writer.h"
 #include "node/backups/internal.h"
 
-/* A name doesn't reach the tables of version 4, whose own calls have further
- * checks and rights. */
+/* A name reaches only the tables that merges import. The others have calls of
+ * their own, with further checks and rights. */
 static const struct cluster_table *table_of(const struct api_request *api)
 {
     const struct cluster_table *table;
@@ -19,7 +19,7 @@ static const struct cluster_table *table_of(const struct api_request *api)
                                              : "deployments"));
     }
     table = cluster_table_find(api->backup.name);
-    return table != NULL && table->since > COMMAND_VERSION_4 ? table : NULL;
+    return table != NULL && cluster_table_is_merged(table) ? table : NULL;
 }
 
 static void put_table(const struct node *node,
@@ -75,7 +75,7 @@ static void import_table(struct node *node, struct request *request)
                                         .seed = rng_next(&node->rng)};
     struct command command;
 
-    if (table == NULL || table->since > node->machine.version) {
+    if (table == NULL) {
         request_fail(node, request, ERR_UNSUPPORTED);
     } else if (!table->import(&import, &command)) {
         request_badarg(node, request, "options");

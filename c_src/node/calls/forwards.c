@@ -26,9 +26,7 @@ void forwards_pass(struct node *node, struct request *request,
                    struct link *leader)
 {
     const struct api_function *function = request->api.function;
-    bool has_origin = node->machine.version >= COMMAND_VERSION_2;
-    bool has_trace = node->machine.version >= COMMAND_VERSION_4 &&
-                     trace_id_is_set(request->trace.parent.trace);
+    bool has_trace = trace_id_is_set(request->trace.parent.trace);
     struct buf head;
     int rv = 0;
 
@@ -49,15 +47,12 @@ void forwards_pass(struct node *node, struct request *request,
     etf_put_tuple(&head, 6);
     etf_put_u64(&head, request->number);
     etf_put_u64(&head, time_left_ms(node, request));
-    /* The fifth element exists since cluster version 2, the sixth since 4. */
-    etf_put_tuple(&head, 4U + has_origin + has_trace);
+    etf_put_tuple(&head, 5U + has_trace);
     etf_put_u64(&head, request->passed_term);
     etf_put_u64(&head, request->id.session);
     etf_put_u64(&head, request->id.number);
     etf_put_bool(&head, request->is_unknown);
-    if (has_origin) {
-        etf_put_u64(&head, request->origin);
-    }
+    etf_put_u64(&head, request->origin);
     if (has_trace) {
         const struct trace_context context = traces_forwarded(request);
         const struct trace_text traceparent = traceparent_text(&context);
@@ -98,7 +93,7 @@ struct forward {
     uint64_t timeout_ms;
     uint64_t term; /* for the sender, this member leads in it */
     struct request_id id;
-    uint64_t origin; /* the calling node; 0: not given */
+    uint64_t origin; /* the calling node */
     bool is_unknown;
     struct bytes traceparent; /* empty: none */
     struct bytes module;
@@ -112,18 +107,16 @@ static int read_forward(struct bytes body, struct forward *ret_forward)
     uint32_t arity = 0;
     int rv = etf_read_tuple_of(&reader, 6);
 
-    ret_forward->origin = 0;
     ret_forward->traceparent = bytes_of(NULL, 0);
     rv = rv == 0 ? etf_read_u64(&reader, &ret_forward->number) : rv;
     rv = rv == 0 ? etf_read_u64(&reader, &ret_forward->timeout_ms) : rv;
     rv = rv == 0 ? etf_read_tuple(&reader, &arity) : rv;
-    rv = rv == 0 && (arity < 4 || arity > 6) ? ERR_MALFORMED : rv;
+    rv = rv == 0 && (arity < 5 || arity > 6) ? ERR_MALFORMED : rv;
     rv = rv == 0 ? etf_read_u64(&reader, &ret_forward->term) : rv;
     rv = rv == 0 ? etf_read_u64(&reader, &ret_forward->id.session) : rv;
     rv = rv == 0 ? etf_read_u64(&reader, &ret_forward->id.number) : rv;
     rv = rv == 0 ? etf_read_bool(&reader, &ret_forward->is_unknown) : rv;
-    rv = rv == 0 && arity >= 5 ? etf_read_u64(&reader, &ret_forward->origin)
-                               : rv;
+    rv = rv == 0 ? etf_read_u64(&reader, &ret_forward->origin) : rv;
     rv = rv == 0 && arity == 6
              ? etf_read_binary(&reader, &ret_forward->traceparent)
              : rv;

@@ -263,9 +263,5 @@ extern const struct metric calls_metrics[];
 [[nodiscard]] int trees_wrap_creation(struct node *node,
                                       struct request **request,
                                       struct buf *why);
-/* Returns whether this leader would reject a change, or unwrap a tree. */
-bool trees_need_newer_leader(const struct node *node,
-                             const struct api_request *api,
-                             const struct member *leader);
 
 #endif

@@ -68,15 +68,14 @@ struct request {
     struct list link_node; /* in link->requests */
     struct list queue; /* in the list where it waits: for a leader, a sandbox,
                           an index */
-    struct list start_link;    /* in calls->about_starts */
-    struct heap_node deadline; /* in calls->deadlines */
-    struct link *link;         /* gets the answer; NULL: none */
-    uint64_t began_us;         /* arrival of the call */
-    struct call *call;         /* owned; NULL: forwarded by a member */
-    uint64_t forward_number;   /* its number at the forwarding member */
-    uint64_t forward_term;     /* in which this member has accepted it */
-    uint64_t origin; /* members_id_of() the calling node; 0: forwarded by an
-                        older member */
+    struct list start_link;      /* in calls->about_starts */
+    struct heap_node deadline;   /* in calls->deadlines */
+    struct link *link;           /* gets the answer; NULL: none */
+    uint64_t began_us;           /* arrival of the call */
+    struct call *call;           /* owned; NULL: forwarded by a member */
+    uint64_t forward_number;     /* its number at the forwarding member */
+    uint64_t forward_term;       /* in which this member has accepted it */
+    uint64_t origin;             /* members_id_of() the calling node */
     struct consensus_read read;  /* used while it waits for a read */
     uint64_t epoch;              /* ownership that it waits for */
     uint64_t sealed_epoch;       /* a read of a state: sealed before it began */

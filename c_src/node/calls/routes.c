@@ -4,7 +4,6 @@
  * calls wait for the end of that. */
 #include "base/ensure.h"
 #include "base/err.h"
-#include "etf/term.h"
 #include "node/calls/internal.h"
 
 /* How long calls wait for a leader, in election timeouts since the last
@@ -285,29 +284,18 @@ static bool is_about_members(const struct request *request)
     return request->api.function->right == RIGHT_MANAGE;
 }
 
-/* A cluster that has just started is about to raise its version. */
-static bool may_raise_version(const struct node *node, uint32_t version)
-{
-    return (node_awaits_members(node) && has_first_members(node)) ||
-           parts_expect_version(node, version);
-}
-
 /* Starts a call again, now that this member has applied the log. */
 static void caught_up(struct node *node, struct consensus_read *read, int rv)
 {
     struct request *request =
         LIST_ENTRY(&read->link, struct request, read.link);
-    bool is_too_new = request->api.since > node->machine.version;
 
     if (request->call == NULL && request->link == NULL) {
         request_drop(node, request); /* as in request_at_read() */
     } else if (rv == ERR_TIMEOUT) {
         request_fail(node, request, ERR_NO_QUORUM);
-    } else if (rv != 0 ||
-               (is_too_new && may_raise_version(node, request->api.since))) {
+    } else if (rv != 0) {
         park(node, request);
-    } else if (is_too_new) {
-        request_fail(node, request, ERR_UNSUPPORTED);
     } else {
         request_start(node, request);
     }
@@ -357,57 +345,13 @@ void request_retry_read(struct node *node, struct request *request)
     }
 }
 
-/* Handles a call that needs a later cluster version than this member has
- * applied. After a start or a join that may be an old version, so the member
- * catches up with the log before it refuses the call. */
-static void check_version(struct node *node, struct request *request)
+/* Returns whether a call only asks the member about itself. */
+static bool is_about_itself(const struct api_request *api)
 {
-    if (request->call == NULL || !may_have_leader_soon(node)) {
-        /* It has not read the version yet. Older calls keep their answer,
-         * except with `voters`, whose members rejoin with an empty log. */
-        bool may_be_behind =
-            !node->is_ready && (request->api.since >= COMMAND_VERSION_4 ||
-                                node->settings->voters > 0);
-
-        /* An earlier leader may have carried out a repeated call. */
-        request_fail_or_park(node, request,
-                             may_be_behind ? ERR_NO_QUORUM : ERR_UNSUPPORTED);
-    } else if (consensus_is_leader(node) || leader_link(node) != NULL) {
-        request->read.done = caught_up;
-        consensus_read(node, &request->read);
-    } else {
-        park(node, request);
-    }
-}
-
-/* A member of 0.7.0 would ignore `hold_work`, as a leader and in its starts. It
- * doesn't know accept/1 at all. A member of 0.8.0 would ignore `hold_timers`,
- * and `dry_run` beside `hold_work`. */
-static bool cannot_hold_work(const struct node *node,
-                             const struct api_request *api)
-{
-    bool is_store =
-        api->type == API_STORE_ACCEPT || api->type == API_STORE_ADOPT;
-    bool holds_timers = is_store && term_get_bool(api->meta, "hold_timers");
-    bool is_asked = holds_timers ||
-                    (api->type == API_STORE_ACCEPT && api->meta.size > 0) ||
-                    (is_store && term_get_bool(api->meta, "hold_work"));
-
-    if ((holds_timers || api->hold_timers.size > 0 ||
-         (is_store && term_has(api->meta, "hold_work") &&
-          term_has(api->meta, "dry_run"))) &&
-        !members_all_have(&node->members, node->self, MEMBER_HOLDS_TIMERS)) {
-        return true;
-    }
-    for (uint32_t i = 0; is_asked && i < node->members.count; i++) {
-        const struct member *member = members_at(&node->members, i);
-
-        if (member != node->self && member->is_up &&
-            (member->flags & MEMBER_HOLDS_WORK) == 0) {
-            return true;
-        }
-    }
-    return false;
+    return api->type == API_STATUS ||
+           (api->function->route == API_LOCAL && api->id.size == 0 &&
+            api->type != API_SANDBOXES && api->type != API_LOCKS &&
+            api->type != API_REPLICA_SETS && api->type != API_MERGE_COPIES);
 }
 
 /* Returns true if a member that isn't ready has answered from memory, or lets
@@ -435,12 +379,9 @@ void request_start(struct node *node, struct request *request)
     if (drops_outdated(node, request)) {
         return;
     }
-    if (request->api.since > node->machine.version) {
-        check_version(node, request);
-        return;
-    }
-    if (cannot_hold_work(node, &request->api)) {
-        request_fail(node, request, ERR_UNSUPPORTED);
+    /* After a start or a join, the floor may be among the entries to come. */
+    if (!node_is_at_floor(node) && !is_about_itself(&request->api)) {
+        park(node, request);
         return;
     }
     if (request->api.wait_ms > 0 && !long_polls_admit(node, request)) {
@@ -478,8 +419,6 @@ void request_start(struct node *node, struct request *request)
     leader = leader_link(node);
     if (leader == NULL || consensus_term(node) <= request->refused_term) {
         park(node, request);
-    } else if (trees_need_newer_leader(node, &request->api, leader->member)) {
-        request_fail_or_park(node, request, ERR_UNSUPPORTED);
     } else {
         forwards_pass(node, request, leader);
     }
@@ -582,8 +521,9 @@ void requests_turn(struct node *node)
 
     audited_turn(node);
     long_polls_turn(node);
-    if (leader == 0 || (leader == node->calls->routed_leader &&
-                        term == node->calls->routed_term)) {
+    if (leader == 0 || !node_is_at_floor(node) ||
+        (leader == node->calls->routed_leader &&
+         term == node->calls->routed_term)) {
         return;
     }
     if (consensus_is_leader(node) || leader_link(node) != NULL) {

@@ -40,8 +40,8 @@ static struct list *list_of(const struct node *node, struct bytes id)
 static bool may_run_already(const struct node *node,
                             const struct sandbox *sandbox)
 {
-    return sandbox != NULL && node->machine.version >= COMMAND_VERSION_6 &&
-           node->machine.directory.count > 1 && registry_serves_early(sandbox);
+    return sandbox != NULL && node->machine.directory.count > 1 &&
+           registry_serves_early(sandbox);
 }
 
 /* --- Callers of the server ------------------------------------------------ */

@@ -1,9 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
- * What the caller's member does for trees, because the leader may be of 0.8.0,
- * which doesn't know them. */
-#include "etf/term.h"
+ * Makes a creation with the option `tree` an ordinary one, at the member that
+ * the caller has asked. */
 #include "node/calls/internal.h"
-#include "registry/tree_spec.h"
 
 enum { WRAPPER_SIZE_MAX = 1024 }; /* with the id */
 
@@ -27,20 +25,4 @@ int trees_wrap_creation(struct node *node, struct request **request,
     *request = wrapped;
     /* The user's terms are nested more deeply now. */
     return api_check_terms(&wrapped->api, SIZE_MAX, &node->rng, why);
-}
-
-bool trees_need_newer_leader(const struct node *node,
-                             const struct api_request *api,
-                             const struct member *leader)
-{
-    const struct sandbox *sandbox;
-
-    if (api->type != API_CHANGE_SANDBOX ||
-        (leader->flags & MEMBER_KNOWS_TREES) != 0) {
-        return false;
-    }
-    sandbox = registry_sandbox(&node->machine.registry, api->id);
-    return api->has_tree || term_has(api->options, "if_spec") ||
-           (api->spec.size > 0 && !tree_spec_is(api->spec) && sandbox != NULL &&
-            tree_spec_is(sandbox->spec));
 }

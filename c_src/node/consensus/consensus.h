@@ -145,7 +145,8 @@ uint64_t consensus_leader_since_ms(const struct node *node);
 const char *consensus_role(const struct node *node);
 
 /* Returns whether this leader has applied all that was committed before its
- * election. Before that, its registry is out of date. */
+ * election. Before that, its registry is out of date. Never below the floor of
+ * the cluster version, where a leader decides nothing. */
 bool consensus_is_caught_up(const struct node *node);
 
 /* has_quorum: a majority was heard recently. can_write: and it can write. */

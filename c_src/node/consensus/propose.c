@@ -93,6 +93,9 @@ int consensus_propose(struct node *node, const struct command *command,
     if (node->consensus->is_full) {
         return ERR_NO_SPACE;
     }
+    if (!node_is_at_floor(node) && command->type != COMMAND_RAISE) {
+        return ERR_BUSY;
+    }
     if (command_since(command->type) > node->machine.version) {
         return ERR_UNSUPPORTED;
     }
@@ -128,8 +131,9 @@ int consensus_propose(struct node *node, const struct command *command,
 
 void consensus_submit(struct node *node, const struct command *command)
 {
-    if (command_since(command->type) > node->machine.version) {
-        return; /* a leader of version 1 would cut the link */
+    if (!node_is_at_floor(node) ||
+        command_since(command->type) > node->machine.version) {
+        return;
     }
     if (!consensus_is_leader(node)) {
         command_encode(&node->consensus->outgoing, command);
@@ -140,19 +144,13 @@ void consensus_submit(struct node *node, const struct command *command)
     }
 }
 
-/* Members of earlier versions would not ask the leader to hurry. */
-static bool may_wait(const struct node *node)
-{
-    return node->machine.version >= COMMAND_VERSION_7;
-}
-
 void consensus_let_wait(struct node *node)
 {
     struct consensus *consensus = node->consensus;
     bool is_frequent = node->now_ms < consensus->frequent_until_ms;
 
     consensus->frequent_until_ms = node->now_ms + CONSENSUS_FREQUENT_MS;
-    if (!is_frequent || !may_wait(node) || !consensus_is_leader(node) ||
+    if (!is_frequent || !consensus_is_leader(node) ||
         consensus->waiting_count == consensus->batch_count) {
         return;
     }
@@ -164,7 +162,7 @@ void consensus_let_wait(struct node *node)
 
 void consensus_hurry(struct node *node)
 {
-    node->consensus->is_hurried = may_wait(node);
+    node->consensus->is_hurried = true;
 }
 
 bool consensus_batch_waits(const struct node *node)

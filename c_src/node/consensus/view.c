@@ -69,7 +69,8 @@ uint64_t consensus_epoch_before_term(const struct node *node)
 
 bool consensus_is_caught_up(const struct node *node)
 {
-    return consensus_applied_term(node) == consensus_term(node);
+    return consensus_applied_term(node) == consensus_term(node) &&
+           node_is_at_floor(node);
 }
 
 bool consensus_has_quorum(const struct node *node)

@@ -4,7 +4,6 @@
  * (quorate_job_console.erl). The member checks the right, and tells the worker
  * which kind of request that allows. */
 #include "base/err.h"
-#include "cluster/worker_process.h"
 #include "etf/build.h"
 #include "etf/term.h"
 #include "node/calls/requests.h"
@@ -30,9 +29,8 @@ static const char fields[] =
     "events event version job signal cause outcome duration until to "
     "in_doubt in_doubt_count idempotency_key next_step_in_doubt";
 
-/* Only the worker that has begun a run knows it. A new run goes to any worker
- * that can answer, preferably to one that runs servers. Below cluster version 7
- * the log doesn't say which workers can answer. NULL: there is none. */
+/* Only the worker that has begun a run knows it. A new run goes to any worker,
+ * preferably to one that runs servers. NULL: there is none. */
 static const struct worker *choose_worker(struct node *node,
                                           struct bytes wanted)
 {
@@ -44,8 +42,7 @@ static const struct worker *choose_worker(struct node *node,
 
     while ((worker = map_next(&node->machine.registry.workers, &position)) !=
            NULL) {
-        int rank = (worker_process_has_job_states(worker->process) ? 2 : 0) +
-                   (worker->serves == SERVES_ALL ? 1 : 0);
+        int rank = worker->serves == SERVES_ALL;
 
         if (worker->lease != 0 && bytes_equal(worker->name, wanted)) {
             return worker;

@@ -56,8 +56,7 @@ static void done(struct node *node, void *user)
     details->due_ms = node->now_ms + PAUSE_MS + (uint32_t)size / BYTES_A_MS;
 }
 
-/* Any worker can describe a server without an owner. The choice is random,
- * since workers of earlier releases can't. */
+/* Any worker can describe a server without an owner. */
 static const struct worker *choose_worker(struct node *node,
                                           const struct sandbox *sandbox)
 {

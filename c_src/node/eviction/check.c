@@ -301,10 +301,9 @@ bool eviction_awaits_searches(const struct node *node)
 
 /* Returns whether the log records this store's states without an entry. It then
  * also records the operator's decision, in `evicted->kept`. */
-static bool keeps_states(const struct node *node, enum entry_store store)
+static bool keeps_states(enum entry_store store)
 {
-    return store == ENTRIES_MEMBERS &&
-           node->machine.version >= COMMAND_VERSION_6;
+    return store == ENTRIES_MEMBERS;
 }
 
 /* Clearing loads sandboxes, so it also waits for capacity in the registry. */
@@ -315,7 +314,7 @@ static bool may_clear(const struct node *node, enum entry_store store)
     if (!eviction_has_room(node) || eviction_is_behind(node)) {
         return false;
     }
-    if (keeps_states(node, store)) {
+    if (keeps_states(store)) {
         return evicted->kept.accepted > evicted->doubted &&
                !eviction_awaits_searches(node);
     }
@@ -335,7 +334,7 @@ static bool is_to_clear(const struct node *node, enum entry_store store,
         return checks->gaps[bucket].counted_ms == 0 ||
                checks->gaps[bucket].counted_ms < checks->salvaged_ms;
     }
-    return !keeps_states(node, store) ||
+    return !keeps_states(store) ||
            evicted->kept.losses[bucket] == LOSS_ACCEPTED;
 }
 
@@ -350,7 +349,7 @@ static void begin_searches(struct node *node)
                                    .kept.step = KEPT_STEP_ACCEPT};
 
     if (node->now_ms < checks->accept_ms || !eviction_leads(node) ||
-        !keeps_states(node, ENTRIES_MEMBERS) || !is_accepted(node)) {
+        !keeps_states(ENTRIES_MEMBERS) || !is_accepted(node)) {
         return;
     }
     checks->accept_ms = node->now_ms + FAILED_MS;

@@ -13,16 +13,13 @@ enum {
 
 /* Returns the epoch of the last log entry that is wholly applied. It dates a
  * read of entries: a command carries it as `checked`, so that the log can
- * refuse an outdated read. 0 below cluster version 5, which lacks that
- * field. */
+ * refuse an outdated read. */
 uint64_t eviction_epoch(const struct node *node)
 {
     uint64_t applying = consensus_applying(node);
 
-    return node->machine.version < COMMAND_VERSION_5
-               ? 0
-               : command_epoch(&node->machine,
-                               applying != 0 ? applying - 1
+    return command_epoch(&node->machine, applying != 0
+                                             ? applying - 1
                                              : node->machine.applied_index);
 }
 

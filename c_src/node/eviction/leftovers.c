@@ -38,9 +38,7 @@ bool leftovers_are_possible(const struct node *node, enum entry_store store)
 {
     /* `missed_from` is set after a recovery. Then the log has gone back, and
      * surplus entries may be those of sandboxes that it has missed. */
-    return store == ENTRIES_DATABASE &&
-           node->machine.version >= COMMAND_VERSION_6 &&
-           node->machine.database.missed_from == 0;
+    return store == ENTRIES_DATABASE && node->machine.database.missed_from == 0;
 }
 
 /* Returns whether an entry may be a leftover. A removal ends with the command

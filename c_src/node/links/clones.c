@@ -184,7 +184,7 @@ void clones_tell(struct node *node)
     for (struct link *link = links_next(node, NULL);
          link != NULL && buf_error(&content) == 0;
          link = links_next(node, link)) {
-        if (link->member != NULL && link->version.known >= COMMAND_VERSION_7) {
+        if (link->member != NULL) {
             links_send_binary(node, link, "processes", buf_bytes(&content));
         }
     }

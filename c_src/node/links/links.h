@@ -34,12 +34,16 @@ struct link_version {
     /* By its descriptor, the peer is in this member's cluster, or one of the
      * two waits to join the other's. */
     bool shares_cluster;
+    bool
+        has_floor; /* it is later than 0.13, so it raises the version to that */
+    /* Its descriptor came before its versions. 0.13 sends them in this order
+     * only if its directory has version 1. */
+    bool has_first_version;
     bool is_held;
     bool was_told_held;  /* `is_held` in our last message to it */
     uint32_t ready_for;  /* a version; 0: none */
     uint64_t ready_term; /* term of the leader that asked */
-    uint64_t waiting_ms; /* since when it waits to become a member, until it
-                            tells its versions; 0: it doesn't */
+    uint64_t waiting_ms; /* since when it waits to be admitted; 0: it doesn't */
 };
 
 /* A connected peer. */
@@ -61,7 +65,6 @@ struct link {
     struct link_version version;
     uint64_t security_told;   /* what its agent knows: security/agents.c */
     uint16_t flags;           /* enum member_flag, as the peer has told them */
-    bool ignores_cutoffs;     /* its agent doesn't know `timers_held` */
     bool is_welcomed;         /* as a newcomer, which may not have asked yet */
     uint64_t join_ms;         /* when it last asked to be taken in; 0: never */
     struct location location; /* as the peer has told it */

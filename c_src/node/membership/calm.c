@@ -91,10 +91,8 @@ void calm_tick(struct node *node)
         calm->was_covered = true;
         calm->covered_ms = node->now_ms;
     }
-    /* Members of earlier versions would choose another standby. */
-    node->members.is_calm = node->machine.version >= COMMAND_VERSION_6 &&
-                            do_voters_stay(node) &&
-                            has_lasted(node, calm->changed_ms);
+    node->members.is_calm =
+        do_voters_stay(node) && has_lasted(node, calm->changed_ms);
     if (node->members.is_calm) {
         log_two_zones(node);
     }

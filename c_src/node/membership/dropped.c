@@ -57,7 +57,6 @@ bool dropped_ask(struct node *node, const struct descriptor *descriptor)
     struct dropped *dropped = &node->membership->dropped;
 
     if (!voters_are_chosen(node) || dropped->is_reading ||
-        node->machine.version < COMMAND_VERSION_3 ||
         descriptor->cluster != node->membership->descriptor.cluster ||
         consensus_leader(node) == 0) {
         return false;

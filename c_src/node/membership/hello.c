@@ -48,7 +48,9 @@ static const struct {
      "this member with an empty --data-dir and --join"},
     {"removed", "it was removed from the cluster",
      "this member was removed from the cluster; stop it"},
-    {"too_old", "its release does not support the cluster version; upgrade it",
+    {"too_old",
+     "its release is too old for this cluster; upgrade it. If it is older than "
+     "0.13, roll all members and workers to 0.13 first",
      "this release does not support the cluster version; upgrade this member"},
 };
 
@@ -80,7 +82,7 @@ void membership_print_descriptor(const struct node *node, struct buf *text)
 {
     struct descriptor descriptor = node->membership->descriptor;
 
-    descriptor.version = COMMAND_VERSION_FIRST; /* see versions.c */
+    descriptor.version = COMMAND_VERSION_FIRST; /* `version` has it */
     if (membership_is_waiting(node)) {
         descriptor.directory.index = 0;
     }
@@ -95,7 +97,7 @@ static void show_descriptor(struct node *node, struct link *link,
     buf_init(&text, DESCRIPTOR_SIZE_MAX);
     membership_print_descriptor(node, &text);
     if (buf_error(&text) == 0) {
-        versions_before_descriptor(node, link);
+        versions_tell(node, link);
         links_send_binary(node, link, kind, buf_bytes(&text));
     }
     buf_close(&text);
@@ -145,15 +147,6 @@ static size_t refusal_of(struct bytes code)
     return SIZE_MAX;
 }
 
-/* Returns a fallback code for older releases that don't know this code. */
-static const char *code_known(const struct link *link, const char *code)
-{
-    return strcmp(code, "outdated") == 0 &&
-                   link->version.known < COMMAND_VERSION_2
-               ? "lost_disk"
-               : code;
-}
-
 void hello_refuse(struct node *node, struct link *link, const char *code)
 {
     size_t i = refusal_of(bytes_of_string(code));
@@ -162,8 +155,7 @@ void hello_refuse(struct node *node, struct link *link, const char *code)
     log_line(LOG_WARN, "member_refused", "member=%.*s why=\"%s\"",
              (int)link->inbox_peer.name.size, link->inbox_peer.name.data,
              refusals[i].theirs);
-    links_send_binary(node, link, "refused",
-                      bytes_of_string(code_known(link, code)));
+    links_send_binary(node, link, "refused", bytes_of_string(code));
     member_change_refused(node, link->inbox_peer.name, code);
 }
 
@@ -286,7 +278,7 @@ static void accept(struct node *node, struct link *link,
         members_by_name(&node->members, link->inbox_peer.name);
 
     if (!versions_may_join(node, link)) {
-        return; /* another hello follows when it has sent its versions */
+        return; /* another hello follows */
     }
     if (member == NULL) {
         member_change_greeted(node, descriptor);
@@ -314,12 +306,6 @@ static int receive_refused(struct node *node, struct link *link,
     return 0;
 }
 
-static void welcome(struct node *node, struct link *link)
-{
-    show_descriptor(node, link, "welcome");
-    versions_after_welcome(node, link);
-}
-
 /* Answers the hello of a peer that is not a member. If it wants to join, the
  * welcome tells it who the members are. */
 static void answer_stranger(struct node *node, struct link *link,
@@ -331,7 +317,7 @@ static void answer_stranger(struct node *node, struct link *link,
     if (wants_to_join && role_may(link->role, RIGHT_READ)) {
         link->is_welcomed =
             role_may(link->role, RIGHT_MANAGE) || link->may_manage;
-        welcome(node, link);
+        hello_welcome(node, link);
         return;
     }
     /* If all members that this member knows have been replaced, only a stranger
@@ -340,7 +326,7 @@ static void answer_stranger(struct node *node, struct link *link,
         membership_learn(node, descriptor);
     }
     /* A waiting member asks to be admitted once it knows the version. */
-    versions_before_descriptor(node, link);
+    versions_tell(node, link);
     if (lineage_has_merged(node, descriptor->cluster)) {
         hello_refuse(node, link, "gone_over");
     } else if (!dropped_ask(node, descriptor)) {
@@ -365,13 +351,13 @@ static void meet_member(struct node *node, struct link *link,
     if (fault != NULL) {
         /* A member with an empty disk needs the version to ask for admission as
          * a new member. */
-        versions_before_descriptor(node, link);
+        versions_tell(node, link);
         hello_refuse(node, link, fault);
         return;
     }
     accept(node, link, descriptor);
     if (is_hello) {
-        welcome(node, link);
+        hello_welcome(node, link);
     }
     /* This must precede any vote, so that the peer can first tell whether our
      * log has lost entries. */
@@ -399,8 +385,6 @@ static int receive_descriptor(struct node *node, struct link *link,
         !hello_is_candidate(node, link)) {
         links_set_role(node, link);
     }
-    /* This precedes any answer because it decides whether the peer may learn
-     * our cluster version, which a peer of another cluster might adopt. */
     versions_greeted(node, link, descriptor.cluster);
     if (link->role == ROLE_MEMBER) {
         meet_member(node, link, &descriptor, is_hello);
@@ -454,16 +438,6 @@ static int receive_flags(struct node *node, struct link *link,
     return leaving_receive(node, link, content);
 }
 
-static int receive_leaving(struct node *node, struct link *link,
-                           struct bytes content, struct blob *shared)
-{
-    const uint8_t flags = MEMBER_STOPPING | MEMBER_LEAVING;
-
-    (void)content;
-    (void)shared;
-    return leaving_receive(node, link, bytes_of(&flags, 1));
-}
-
 const struct member_message hello_messages[] = {
     {.kind = "hello",
      .is_first = true,
@@ -509,7 +483,6 @@ const struct member_message hello_messages[] = {
     {.kind = "make_room",
      .is_binary = true,
      .receive = dropped_receive_make_room},
-    {.kind = "leaving", .is_binary = true, .receive = receive_leaving},
     {.kind = "stop_seen", .is_binary = true, .receive = leaving_receive_seen},
     {.kind = NULL},
 };

@@ -281,13 +281,14 @@ int identity_open(struct node *node, struct buf *error)
                    settings->data_dir, node->membership->descriptor.name);
         return ERR_BADARG;
     }
-    if (rv == 0 && node->membership->descriptor.version > COMMAND_VERSION_MAX) {
+    if (rv == 0 &&
+        node->membership->descriptor.version > command_version_known()) {
         buf_printf(error,
                    "%s is of a cluster of version %u, and this program knows "
-                   "versions up to %d; start the program that the other "
+                   "versions up to %u; start the program that the other "
                    "members have",
                    settings->data_dir, node->membership->descriptor.version,
-                   COMMAND_VERSION_MAX);
+                   command_version_known());
         return ERR_UNSUPPORTED;
     }
     if (rv == 0) {

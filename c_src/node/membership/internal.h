@@ -85,7 +85,7 @@ struct voters {
     uint64_t intended_ms;
     struct sight sights[DIRECTORY_MAX];
     struct newcomer newcomers[NEWCOMERS_MAX];
-    uint64_t said_ms; /* when this member last said that it waits or leaves */
+    uint64_t said_ms; /* when this member last said that it waits */
 };
 
 /* Members that were dropped while they were away: dropped.c. */
@@ -367,13 +367,9 @@ bool calm_allows_swaps(const struct node *node);
 
 /* --- leaving.c ------------------------------------------------------------ */
 
-/* Returns whether a peer's release knows the message `flags`. */
-bool leaving_knows_flags(const struct node *node, const struct link *link);
-
 /* Sends this member's flags, if it has any and the peer knows the message. */
 void leaving_tell(struct node *node, struct link *link);
 void leaving_member_up(struct node *node, struct member *member);
-void leaving_tick(struct node *node);
 /* Returns whether the cluster has takeovers, and needn't have three nodes. */
 bool leaving_may_shrink(const struct node *node);
 

@@ -10,29 +10,19 @@
  * time and wait for `stop_seen`, at least one knows that both are stopping.
  *
  * The leader acts on them: voters.c moves the votes,
- * node/states/repair/rereplication.c the replicas. Releases before cluster
- * version 4 know only the message `leaving`, which they forget after a second.
- */
+ * node/states/repair/rereplication.c the replicas. */
 #include "base/err.h"
 #include "node/membership/internal.h"
 #include "registry/replica_sets.h"
 
 enum {
-    SAY_MS = 200,
-    /* MEMBER_KEEPS_SIZE implies these flags. They aren't sent, because a leader
-       of 0.8.0 would then reduce the voters. */
+    /* MEMBER_KEEPS_SIZE implies these flags. They aren't sent. */
     KEEPS_SIZE_IMPLIES = MEMBER_LEAVING | MEMBER_MAY_RETURN,
 };
 
 static uint16_t implied_by(uint16_t flags)
 {
     return (flags & MEMBER_KEEPS_SIZE) != 0 ? KEEPS_SIZE_IMPLIES : 0;
-}
-
-bool leaving_knows_flags(const struct node *node, const struct link *link)
-{
-    return link->version.known >= COMMAND_VERSION_4 ||
-           node->membership->descriptor.version >= COMMAND_VERSION_4;
 }
 
 /* The low byte comes first. The high byte is left out if it is 0. */
@@ -42,7 +32,7 @@ void leaving_tell(struct node *node, struct link *link)
         (uint16_t)(node->self->flags & ~implied_by(node->self->flags));
     const uint8_t content[] = {(uint8_t)flags, (uint8_t)(flags >> 8)};
 
-    if (flags != 0 && leaving_knows_flags(node, link)) {
+    if (flags != 0) {
         links_send_binary(node, link, "flags",
                           bytes_of(content, content[1] == 0 ? 1 : 2));
     }
@@ -89,7 +79,7 @@ bool membership_is_stop_known(const struct node *node)
 {
     for (const struct link *link = links_next(node, NULL); link != NULL;
          link = links_next(node, link)) {
-        if (link->member != NULL && leaving_knows_flags(node, link) &&
+        if (link->member != NULL &&
             find_informed(node, link->member->id) == MEMBERS_MAX) {
             return false;
         }
@@ -99,8 +89,7 @@ bool membership_is_stop_known(const struct node *node)
 
 static void confirm(struct node *node, struct link *link)
 {
-    if ((link->flags & MEMBER_STOPPING) != 0 &&
-        leaving_knows_flags(node, link)) {
+    if ((link->flags & MEMBER_STOPPING) != 0) {
         links_send_binary(node, link, "stop_seen", bytes_of(NULL, 0));
     }
 }
@@ -137,35 +126,6 @@ int leaving_receive(struct node *node, struct link *link, struct bytes content)
     return 0;
 }
 
-void leaving_tick(struct node *node)
-{
-    struct voters *voters = &node->membership->voters;
-
-    if (!member_leaves(node->self) || membership_is_waiting(node) ||
-        node->now_ms - voters->said_ms < SAY_MS) {
-        return;
-    }
-    voters->said_ms = node->now_ms;
-    for (struct link *link = links_next(node, NULL); link != NULL;
-         link = links_next(node, link)) {
-        if (link->member != NULL && !leaving_knows_flags(node, link)) {
-            links_send_binary(node, link, "leaving", bytes_of(NULL, 0));
-        }
-    }
-}
-
-static bool all_know_keep_size(const struct node *node)
-{
-    for (uint32_t i = 0; i < node->members.count; i++) {
-        const struct member *member = members_at(&node->members, i);
-
-        if (member->is_up && (member->flags & MEMBER_KNOWS_KEEP_SIZE) == 0) {
-            return false;
-        }
-    }
-    return true;
-}
-
 void membership_announce_stop(struct node *node, bool is_graceful)
 {
     enum settings_on_stop how = node->settings->on_stop;
@@ -176,8 +136,7 @@ void membership_announce_stop(struct node *node, bool is_graceful)
             flags |= MEMBER_LEAVING;
         } else if (how == SETTINGS_STOP_AUTO && is_graceful) {
             flags |= MEMBER_LEAVING | MEMBER_MAY_RETURN;
-        } else if (how == SETTINGS_STOP_KEEP_SIZE && is_graceful &&
-                   all_know_keep_size(node)) {
+        } else if (how == SETTINGS_STOP_KEEP_SIZE && is_graceful) {
             flags |= MEMBER_KEEPS_SIZE;
         }
     }

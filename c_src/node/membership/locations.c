@@ -38,9 +38,7 @@ void locations_tell(struct node *node, struct link *link)
     struct location location;
     struct buf content;
 
-    if (link->is_location_told ||
-        (link->version.known < COMMAND_VERSION_6 &&
-         node->membership->descriptor.version < COMMAND_VERSION_6)) {
+    if (link->is_location_told) {
         return;
     }
     location = own_location(node);

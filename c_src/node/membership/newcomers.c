@@ -82,15 +82,11 @@ uint32_t membership_awaited(const struct node *node)
     return without_vote < awaited ? awaited - without_vote : 1;
 }
 
-/* Older releases don't know the message. A member reports the version of its
- * cluster, which all members know. */
-static bool is_understood(const struct node *node, const struct link *link)
+/* Not a cluster that may be below the floor. */
+static bool may_ask(const struct node *node, const struct link *link)
 {
-    if (!node->settings->vote) {
-        return leaving_knows_flags(node, link); /* else it would get a vote */
-    }
-    return link->version.known >= COMMAND_VERSION_3 ||
-           node->membership->descriptor.version >= COMMAND_VERSION_3;
+    return node->membership->descriptor.version >= COMMAND_VERSION_FLOOR ||
+           versions_admit(node, link);
 }
 
 void newcomers_say(struct node *node, struct link *link)
@@ -98,7 +94,7 @@ void newcomers_say(struct node *node, struct link *link)
     struct descriptor descriptor = node->membership->descriptor;
     struct buf text;
 
-    if (!has_to_say(node) || !is_understood(node, link)) {
+    if (!has_to_say(node) || !may_ask(node, link)) {
         return;
     }
     leaving_tell(node, link);
@@ -215,8 +211,7 @@ static void pass_on(struct node *node, const struct link *link,
 {
     uint64_t leader = consensus_leader(node);
 
-    if (link->member == NULL && leader != 0 && leader != node->self->id &&
-        node->machine.version >= COMMAND_VERSION_3) {
+    if (link->member == NULL && leader != 0 && leader != node->self->id) {
         links_send_member(node, leader, "join", content);
     }
 }
@@ -242,7 +237,7 @@ int newcomers_receive(struct node *node, struct link *link,
     }
     if (link->member == NULL) {
         link->join_ms = node->now_ms;
-        versions_before_descriptor(node, link); /* it may have been raised */
+        versions_tell(node, link); /* it may have been raised */
         leaving_tell(node, link);
         if (descriptor.cluster != 0 &&
             descriptor.directory.index <

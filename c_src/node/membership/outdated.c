@@ -111,8 +111,7 @@ static void invite(struct node *node, const struct directory_entry *entry)
     struct link *link = links_find(node, bytes_of_string(entry->name));
     uint8_t instance[8];
 
-    if (link != NULL && link->member == NULL &&
-        link->version.known >= COMMAND_VERSION_6) {
+    if (link != NULL && link->member == NULL) {
         big_endian_put(instance, entry->instance, 8);
         links_send_binary(node, link, "rejoin", bytes_of(instance, 8));
     }
@@ -123,7 +122,6 @@ void outdated_tick(struct node *node)
     const struct directory *committed = &node->machine.directory;
 
     if (node->now_ms < node->membership->invite_ms ||
-        node->machine.version < COMMAND_VERSION_6 ||
         !consensus_is_leader(node) || !consensus_is_caught_up(node) ||
         !consensus_has_quorum(node)) {
         return;

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The `membership` subsystem: initialization, and the order of its steps. */
 #include "node/consensus/consensus.h"
+#include "node/membership/floor.h"
 #include "node/membership/internal.h"
 #include "node/membership/rejoin.h"
 #include "store/postgres/pg_url.h"
@@ -23,8 +24,10 @@ int membership_open(struct node *node, struct consensus_config *ret_config,
 
 int membership_verify(struct node *node, struct buf *error)
 {
+    int rv;
+
     node->self->flags =
-        (uint16_t)(MEMBER_KNOWS_TREES |
+        (uint16_t)(MEMBER_KNOWS_TREES | MEMBER_HOLDS_TIMERS |
                    (node->settings->vote ? 0 : MEMBER_NO_VOTE) |
                    (node->settings->postgres_failover ? MEMBER_FAILS_OVER : 0) |
                    (pg_url_is_given(node->settings->postgres_url_file)
@@ -36,7 +39,8 @@ int membership_verify(struct node *node, struct buf *error)
     reconnect_open(node);
     node->membership->has_rejoined =
         rejoin_has_happened(node->settings->data_dir);
-    return identity_check(node, error);
+    rv = identity_check(node, error);
+    return rv != 0 ? rv : floor_check(node, error);
 }
 
 const struct descriptor *membership_descriptor(const struct node *node)
@@ -52,6 +56,7 @@ bool membership_is_outdated(const struct node *node)
 void membership_turn(struct node *node)
 {
     outdated_turn(node);
+    versions_turn(node);
     directory_follow(node);
     member_change_tick(node);
     leadership_turn(node);
@@ -63,7 +68,6 @@ static void tick(struct node *node)
     directory_keep(node);
     versions_tick(node);
     newcomers_tick(node);
-    leaving_tick(node);
     dropped_tick(node);
     progress_tick(node);
     outdated_tick(node);
@@ -115,7 +119,6 @@ const struct part membership_part = {
     .event = on_event,
     .state_restored = versions_follow,
     .may_be_member = hello_is_candidate,
-    .expects_version = versions_expect,
     .delays_command = replicas_are_misplaced,
     .continues = membership_continues,
     .is_bound = identity_bind};

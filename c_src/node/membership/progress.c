@@ -136,7 +136,7 @@ void progress_tell(struct node *node, struct link *link)
     const struct progress *progress = &node->membership->progress;
     uint8_t content[3 * 8];
 
-    if (link->member == NULL || link->version.known < COMMAND_VERSION_6) {
+    if (link->member == NULL) {
         return;
     }
     big_endian_put(content, progress->run, 8);

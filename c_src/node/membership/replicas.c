@@ -150,9 +150,6 @@ bool replicas_may_leave(struct node *node, uint64_t count)
 {
     struct member_change *change = &node->membership->change;
 
-    if (node->machine.version < COMMAND_VERSION_3) {
-        return false;
-    }
     if (count < change->needing || evicted_is_moving(&node->machine.registry)) {
         change->needing = count;
         change->due_ms = node->now_ms + EMPTY_MS;

@@ -6,9 +6,9 @@
  *
  *   nonce = end of the holder's id:32  random:30  1:1  is_held:1
  *
- * The holder also has the file `hold_version`, which is all that releases
- * before cluster version 5 obey. A new file becomes a hold in the log. Then the
- * file names that entry, and a later release in the log deletes the file. */
+ * The holder also has the file `hold_version`, which an operator may create
+ * before the member starts. A new file becomes a hold in the log. Then the file
+ * names that entry, and a later release in the log deletes the file. */
 #include "api/results.h"
 #include "base/err.h"
 #include "node/membership/internal.h"
@@ -57,9 +57,41 @@ static struct session logged(const struct node *node)
     return (struct session){0};
 }
 
-static void want(struct node *node, uint64_t holder, bool is_held)
+/* A member applies its log only once it has a leader, but below the floor it
+ * must know of a hold before it helps to elect one. */
+static void search_stored(struct node *node)
 {
-    hold_of(node)->wanted = holder << 32 | (rng_next(&node->rng) & 0xfffffffc) |
+    struct version_hold *hold = hold_of(node);
+    struct bytes batch;
+
+    for (uint64_t index = node->machine.applied_index + 1;
+         consensus_peek_stored(node, index, &batch); index++) {
+        struct cursor cursor = cursor_of(batch);
+        struct command command;
+
+        while (command_decode(&cursor, &command) == 0) {
+            if (command.type == COMMAND_OPEN_SESSION &&
+                command.member.id == HOLD_SESSION) {
+                hold->stored_nonce = command.member.nonce;
+                hold->stored_index = index;
+            }
+        }
+    }
+}
+
+static bool is_logged(const struct node *node)
+{
+    const struct version_hold *hold = hold_of(node);
+
+    return holds(node->machine.applied_index < hold->stored_index
+                     ? hold->stored_nonce
+                     : logged(node).nonce);
+}
+
+static void want(struct node *node, bool is_held)
+{
+    hold_of(node)->wanted = node->self->id << 32 |
+                            (rng_next(&node->rng) & 0xfffffffc) |
                             (is_held ? 3U : 2U);
     hold_of(node)->submit_ms = 0;
 }
@@ -119,6 +151,9 @@ void version_hold_open(struct node *node)
     path_of(node, path);
     list_init(&hold->calls);
     hold->has_file = access(path, F_OK) == 0;
+    if (node->membership->descriptor.version < COMMAND_VERSION_FLOOR) {
+        search_stored(node);
+    }
     hold->was_held = version_hold_is_on(node);
     buf_init(&text, TEXT_SIZE_MAX + 1);
     rv = sys_read_file(path, TEXT_SIZE_MAX, &text);
@@ -132,8 +167,7 @@ void version_hold_open(struct node *node)
     buf_close(&text);
 }
 
-/* Returns whether the log has yet to get the hold of this member's file. */
-static bool has_new_file(const struct node *node)
+bool version_hold_has_new_file(const struct node *node)
 {
     const struct version_hold *hold = hold_of(node);
 
@@ -147,25 +181,18 @@ static bool has_new_file(const struct node *node)
 
 bool version_hold_is_on(const struct node *node)
 {
-    return hold_of(node)->has_file || holds(logged(node).nonce);
+    return hold_of(node)->has_file || is_logged(node);
+}
+
+bool version_hold_forbids(const struct node *node, uint32_t version)
+{
+    return version > COMMAND_VERSION_FLOOR ? version_hold_is_on(node)
+                                           : is_logged(node);
 }
 
 bool version_hold_is_committed(const struct node *node)
 {
-    return holds(logged(node).nonce) && !has_new_file(node);
-}
-
-/* Returns a member of an earlier release that has the file, or NULL. */
-static const struct member *earlier_holder(const struct node *node)
-{
-    for (const struct link *link = links_next(node, NULL); link != NULL;
-         link = links_next(node, link)) {
-        if (link->member != NULL && link->version.is_held &&
-            link->version.known < COMMAND_VERSION_5) {
-            return link->member;
-        }
-    }
-    return NULL;
+    return holds(logged(node).nonce) && !version_hold_has_new_file(node);
 }
 
 bool versions_are_held(const struct node *node)
@@ -188,7 +215,6 @@ static void follow_log(struct node *node)
 {
     struct version_hold *hold = hold_of(node);
     struct session session = logged(node);
-    const struct member *holder = earlier_holder(node);
 
     if (hold->wanted != 0 && session.nonce == hold->wanted) {
         hold->wanted = 0;
@@ -202,10 +228,8 @@ static void follow_log(struct node *node)
     if (hold->wanted != 0 || !node->is_ready) {
         return;
     }
-    if (has_new_file(node)) {
-        want(node, node->self->id, true);
-    } else if (!holds(session.nonce) && holder != NULL) {
-        want(node, holder->id, true);
+    if (version_hold_has_new_file(node)) {
+        want(node, true);
     } else if (!holds(session.nonce) && hold->has_file) {
         (void)remove_file(node); /* until it succeeds, the finding stays */
     }
@@ -261,20 +285,19 @@ static void check_call(const struct node *node, bool is_hold,
                        struct buf *result)
 {
     const struct version_hold *hold = hold_of(node);
-    const struct member *holder = earlier_holder(node);
 
-    if (is_hold && node->machine.version >= COMMAND_VERSION_MAX) {
+    if (is_hold && node->machine.version >= command_version_known()) {
         results_put_error(result, "already_raised");
     } else if (membership_is_spare(node)) {
         results_put_error(result, "spare_member");
+    } else if (!node_is_at_floor(node)) {
+        results_put_error_code(result, ERR_NO_QUORUM);
     } else if ((is_hold &&
                 node->membership->descriptor.version > node->machine.version) ||
                (!list_is_empty(&hold->calls) &&
                 holds(hold->wanted) != is_hold)) {
         /* A raise, or the opposite call, is under way. */
         results_put_error_code(result, ERR_BUSY);
-    } else if (!is_hold && holder != NULL) {
-        results_put_node(results_begin_error(result, "held_by"), holder->name);
     }
 }
 
@@ -290,7 +313,7 @@ static void start_call(struct node *node, struct request *request)
         request_finish(node, request);
         return;
     }
-    if (is_hold || has_new_file(node)) {
+    if (is_hold || version_hold_has_new_file(node)) {
         rv = is_hold ? write_file(node, 0) : remove_file(node);
     }
     if (rv != 0) {
@@ -302,7 +325,7 @@ static void start_call(struct node *node, struct request *request)
         hold->file_index = 0;
     }
     if (list_is_empty(&hold->calls)) {
-        want(node, node->self->id, is_hold);
+        want(node, is_hold);
         hold->answer_ms = node->now_ms + COMMIT_MS;
     }
     list_append(&hold->calls, &request->queue);

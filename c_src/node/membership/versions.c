@@ -2,13 +2,14 @@
 #include "api/results.h"
 #include "cluster/version_message.h"
 #include "etf/build.h"
+#include "node/membership/floor.h"
 #include "node/membership/internal.h"
 
 enum {
     MESSAGE_SIZE_MAX = 64,
     ASK_MS = 200,     /* interval of VERSION_PREPARE */
-    REPORT_MS = 1000, /* for the members to connect to a new leader */
-    SILENT_MS = 2000, /* after this silence a peer has version 1 */
+    GREET_MS = 500,   /* between two hellos to a peer that isn't admitted */
+    SILENT_MS = 2000, /* a peer that tells no version for so long is too old */
 };
 
 /* `waiting_ms` of peers that were already refused as too old. */
@@ -25,24 +26,22 @@ void versions_open(struct node *node)
 
 /* --- What is said --------------------------------------------------------- */
 
-/* Releases up to 0.7.0 adopt the version from any peer with a member's name,
- * even while theirs is held. So a peer of another cluster must not learn it. */
-static uint32_t version_for(const struct node *node, const struct link *link)
+/* Returns whether this member refuses to get ready for the next version. */
+static bool is_held_here(const struct node *node)
 {
-    return link->version.shares_cluster ? node->machine.version
-                                        : COMMAND_VERSION_FIRST;
+    return version_hold_forbids(node, node->membership->descriptor.version + 1);
 }
 
 static void say(struct node *node, struct link *link, enum version_word word,
                 uint32_t target)
 {
     const struct version_message message = {.word = word,
-                                            .known = COMMAND_VERSION_MAX,
-                                            .cluster = version_for(node, link),
+                                            .known = command_version_known(),
+                                            .cluster = node->machine.version,
                                             .target = target,
                                             .term = consensus_term(node),
-                                            .is_held =
-                                                version_hold_is_on(node)};
+                                            .is_held = is_held_here(node),
+                                            .floor = COMMAND_VERSION_FLOOR};
     struct buf content;
 
     buf_init(&content, MESSAGE_SIZE_MAX);
@@ -56,7 +55,7 @@ static void say(struct node *node, struct link *link, enum version_word word,
 
 void versions_tell_hold(struct node *node)
 {
-    bool is_held = version_hold_is_on(node);
+    bool is_held = is_held_here(node);
 
     for (struct link *link = links_next(node, NULL); link != NULL;
          link = links_next(node, link)) {
@@ -66,33 +65,26 @@ void versions_tell_hold(struct node *node)
     }
 }
 
-/* Returns whether the log may have entries that members of version 1 don't
- * know. */
-static bool is_beyond_first(const struct node *node)
+void versions_tell(struct node *node, struct link *link)
 {
-    return node->membership->descriptor.version > COMMAND_VERSION_FIRST;
+    say(node, link, VERSION_KNOWN, 0);
 }
 
-void versions_before_descriptor(struct node *node, struct link *link)
+static bool is_too_old(const struct node *node, const struct link *link)
 {
-    /* Sent first, so that a peer that supports it accepts the first
-     * descriptor. */
-    if (is_beyond_first(node)) {
-        say(node, link, VERSION_KNOWN, 0);
-    }
+    return link->version.known < COMMAND_VERSION_FLOOR ||
+           link->version.known < node->membership->descriptor.version;
 }
 
-void versions_after_welcome(struct node *node, struct link *link)
+bool versions_admit(const struct node *node, const struct link *link)
 {
-    if (!is_beyond_first(node)) {
-        say(node, link, VERSION_KNOWN, 0);
-    }
+    return !is_too_old(node, link) && floor_admits(node, link);
 }
 
 bool versions_may_join(struct node *node, struct link *link)
 {
-    if (!is_beyond_first(node) ||
-        link->version.known >= node->membership->descriptor.version) {
+    if (versions_admit(node, link)) {
+        link->version.waiting_ms = 0;
         return true;
     }
     if (link->version.waiting_ms == 0) {
@@ -121,7 +113,8 @@ static bool put_version(struct node *node, uint32_t version)
 /* Makes older releases refuse to start with this directory. */
 static bool get_ready(struct node *node, uint32_t target, uint64_t term)
 {
-    if (version_hold_is_on(node) || target > COMMAND_VERSION_MAX ||
+    if (version_hold_forbids(node, target) ||
+        target > command_version_known() ||
         (target > node->membership->descriptor.version &&
          !put_version(node, target))) {
         return false;
@@ -158,6 +151,18 @@ void versions_follow(struct node *node)
 
 /* --- Receiving ------------------------------------------------------------ */
 
+static void refuse(struct node *node, struct link *link)
+{
+    if (link->version.waiting_ms != WAITING_TOLD) {
+        link->version.waiting_ms = WAITING_TOLD;
+        hello_refuse(node, link, "too_old");
+    }
+    if (link->member != NULL) {
+        /* The version has risen since it was admitted. */
+        links_member_gone(node, link);
+    }
+}
+
 static void prepare(struct node *node, struct link *link,
                     const struct version_message *message)
 {
@@ -173,9 +178,9 @@ static void prepare(struct node *node, struct link *link,
  * but a cluster of its own with the newest version. */
 static void follow_peer(struct node *node, const struct link_version *peer)
 {
-    if (peer->shares_cluster &&
+    if (peer->shares_cluster && peer->cluster >= COMMAND_VERSION_FLOOR &&
         peer->cluster > node->membership->descriptor.version &&
-        peer->cluster <= COMMAND_VERSION_MAX) {
+        peer->cluster <= command_version_known()) {
         (void)put_version(node, peer->cluster); /* logs its errors */
         node->membership->versions.ready_term = consensus_term(node);
     }
@@ -184,13 +189,9 @@ static void follow_peer(struct node *node, const struct link_version *peer)
 void versions_greeted(struct node *node, struct link *link, uint64_t cluster)
 {
     uint64_t own = node->membership->descriptor.cluster;
-    bool was_shared = link->version.shares_cluster;
 
     link->version.shares_cluster = cluster == own || cluster == 0 || own == 0;
-    if (link->role == ROLE_MEMBER && link->version.shares_cluster &&
-        !was_shared) {
-        versions_before_descriptor(node, link); /* before any entry */
-    }
+    link->version.has_first_version |= link->version.known == 0;
     follow_peer(node, &link->version);
 }
 
@@ -198,7 +199,6 @@ int versions_receive(struct node *node, struct link *link, struct bytes content)
 {
     struct link_version *version = &link->version;
     struct version_message message;
-    bool is_first = version->known == 0;
     int rv = version_message_decode(content, &message);
 
     if (rv != 0) {
@@ -207,16 +207,10 @@ int versions_receive(struct node *node, struct link *link, struct bytes content)
     version->known = message.known;
     version->cluster = message.cluster;
     version->is_held = message.is_held;
-    if (link->member != NULL &&
-        message.known < node->membership->descriptor.version) {
-        /* It was accepted because of an earlier message. */
-        hello_refuse(node, link, "too_old");
-        links_member_gone(node, link);
+    version->has_floor = message.floor != 0;
+    if (is_too_old(node, link)) {
+        refuse(node, link);
         return 0;
-    }
-    /* In a new cluster the peer was welcomed before its release was known. */
-    if (is_first && link->member != NULL) {
-        leaving_tell(node, link);
     }
     switch (message.word) {
     case VERSION_KNOWN:
@@ -230,8 +224,7 @@ int versions_receive(struct node *node, struct link *link, struct bytes content)
         break;
     }
     follow_peer(node, version);
-    if (version->waiting_ms != 0 &&
-        version->known >= node->membership->descriptor.version) {
+    if (version->waiting_ms != 0 && versions_admit(node, link)) {
         version->waiting_ms = 0;
         hello_link_up(node, link);
     }
@@ -247,7 +240,7 @@ static uint32_t known_by(const struct node *node, uint64_t id)
     const struct link *link;
 
     if (id == node->self->id) {
-        return version_hold_is_on(node) ? 0 : COMMAND_VERSION_MAX;
+        return version_hold_is_on(node) ? 0 : command_version_known();
     }
     link = links_member(node, id);
     return link == NULL || link->version.is_held ? 0 : link->version.known;
@@ -275,7 +268,7 @@ static bool is_ready(struct node *node, uint64_t id, uint32_t target,
 static uint32_t find_target(const struct node *node,
                             const struct membership *now)
 {
-    uint32_t target = COMMAND_VERSION_MAX;
+    uint32_t target = command_version_known();
 
     for (uint32_t i = 0; i < now->voter_count + now->learner_count; i++) {
         uint32_t known = known_by(
@@ -285,15 +278,6 @@ static uint32_t find_target(const struct node *node,
         target = known < target ? known : target;
     }
     return target;
-}
-
-bool versions_expect(const struct node *node, uint32_t version)
-{
-    uint32_t target = find_target(node, consensus_membership(node));
-
-    return target >= version ||
-           (target == 0 && consensus_is_leader(node) &&
-            node->now_ms < consensus_leader_since_ms(node) + REPORT_MS);
 }
 
 static bool are_ready(struct node *node, const struct membership *now,
@@ -323,24 +307,45 @@ static void raised(struct node *node, void *arg,
     node->membership->versions.is_raising = false;
 }
 
+static void propose(struct node *node, uint32_t version)
+{
+    const struct command command = {.type = COMMAND_RAISE,
+                                    .cluster.version = version};
+
+    node->membership->versions.is_raising =
+        get_ready(node, version, consensus_term(node)) &&
+        consensus_propose(node, &command, raised, NULL) == 0;
+}
+
+/* A link keeps the order of messages, so each member prepares its directory
+ * before it gets the entry. */
+void versions_turn(struct node *node)
+{
+    if (node_is_at_floor(node) || !consensus_is_leader(node) ||
+        node->membership->versions.is_raising ||
+        consensus_applied_term(node) != consensus_term(node) ||
+        !get_ready(node, COMMAND_VERSION_FLOOR, consensus_term(node))) {
+        return;
+    }
+    (void)are_ready(node, consensus_membership(node), COMMAND_VERSION_FLOOR);
+    propose(node, COMMAND_VERSION_FLOOR);
+}
+
 static void raise_version(struct node *node)
 {
     const struct membership *now = consensus_membership(node);
-    struct command command = {.type = COMMAND_RAISE};
+    uint32_t target;
 
-    if (node->machine.version >= COMMAND_VERSION_MAX ||
+    if (node->machine.version >= command_version_known() ||
         node->membership->versions.is_raising || !consensus_is_leader(node) ||
         !consensus_is_caught_up(node) ||
         node->membership->change.phase != MEMBER_CHANGE_IDLE ||
         membership_is_joint(now) || !consensus_is_membership_committed(node)) {
         return;
     }
-    command.cluster.version = find_target(node, now);
-    if (command.cluster.version > node->machine.version &&
-        are_ready(node, now, command.cluster.version) &&
-        get_ready(node, command.cluster.version, consensus_term(node)) &&
-        consensus_propose(node, &command, raised, NULL) == 0) {
-        node->membership->versions.is_raising = true;
+    target = find_target(node, now);
+    if (target > node->machine.version && are_ready(node, now, target)) {
+        propose(node, target);
     }
 }
 
@@ -350,15 +355,22 @@ void versions_tick(struct node *node)
          link = links_next(node, link)) {
         uint64_t since_ms = link->version.waiting_ms;
 
-        if (since_ms != 0 && since_ms != WAITING_TOLD &&
-            node->now_ms - since_ms >= SILENT_MS) {
-            link->version.waiting_ms = WAITING_TOLD;
-            hello_refuse(node, link, "too_old");
+        if (since_ms == 0 || since_ms == WAITING_TOLD) {
+            continue;
+        }
+        if (link->version.known == 0 && node->now_ms - since_ms >= SILENT_MS) {
+            refuse(node, link);
+        } else if (link->version.known != 0 &&
+                   node->now_ms - since_ms >= GREET_MS) {
+            /* The answer has the version that it has applied by now. */
+            link->version.waiting_ms = 0;
+            hello_link_up(node, link);
         }
     }
     version_hold_tick(node);
     give_up_ready(node);
     raise_version(node);
+    floor_tick(node);
 }
 
 /* --- Calls ---------------------------------------------------------------- */
@@ -368,14 +380,10 @@ uint32_t versions_known(const struct node *node, const struct member *member)
     const struct link *link;
 
     if (member == node->self) {
-        return COMMAND_VERSION_MAX;
+        return command_version_known();
     }
     link = links_member(node, member->id);
-    if (link == NULL) {
-        return 0;
-    }
-    return link->version.known == 0 ? COMMAND_VERSION_FIRST
-                                    : link->version.known;
+    return link == NULL ? 0 : link->version.known;
 }
 
 void versions_put_members(const struct node *node, struct buf *result)
@@ -400,7 +408,7 @@ void versions_put_info(const struct node *node, struct buf *result)
     struct term_map map = term_map_begin(result);
 
     pair_u64(&map, "version", node->machine.version);
-    pair_u64(&map, "known", COMMAND_VERSION_MAX);
+    pair_u64(&map, "known", command_version_known());
     pair_bool(&map, "held", version_hold_is_on(node));
     pair_bool(&map, "hold_committed", version_hold_is_committed(node));
     versions_put_members(node, pair_key(&map, "members"));

@@ -3,14 +3,14 @@
  * other members support, and raises it on the leader. Private to
  * node/membership/.
  *
- *   leader ── prepare 2 ──▶ each other voter and learner
- *          ◀── ready 2 ────   after saving it in the data directory, so that
- *                             older releases refuse to start there
- *   all are ready: RAISE 2 is proposed
+ *   leader ── prepare 10 ──▶ each other voter and learner
+ *          ◀── ready 10 ────   after saving it in the data directory, so that
+ *                              older releases refuse to start there
+ *   all are ready: RAISE 10 is proposed
  *
- * Members send the versions that they support after each handshake; members of
- * version 1 send nothing. While the version is held (version_hold.c) no member
- * gets ready, so it can't be raised. */
+ * Members send their versions before each descriptor. While the version is held
+ * (version_hold.c) no member gets ready, so it can't be raised. The rise to the
+ * floor waits for nobody (floor.h). */
 #ifndef QUORATE_NODE_MEMBERSHIP_VERSIONS_H
 #define QUORATE_NODE_MEMBERSHIP_VERSIONS_H
 
@@ -27,6 +27,10 @@ struct link;
 #define VERSIONS_HOLD_FILE "hold_version"
 
 struct version_hold {
+    /* The last hold or release among the entries that were stored but not
+     * applied at the start, and its entry; 0: none. Only below the floor. */
+    uint64_t stored_nonce;
+    uint64_t stored_index;
     bool has_file;
     bool was_held; /* as last logged, and sent to the others */
     uint64_t file_cluster;
@@ -39,6 +43,7 @@ struct version_hold {
 
 struct versions {
     struct version_hold hold;
+    uint64_t stuck_ms;   /* since when the floor is out of reach; 0: it isn't */
     uint32_t followed;   /* version last reported in the log */
     bool is_raising;     /* leader: a RAISE is proposed */
     uint64_t due_ms;     /* leader: time to ask the others again */
@@ -49,16 +54,17 @@ struct versions {
 /* Reads from the data directory whether the version is held. */
 void versions_open(struct node *node);
 
-/* Send this member's versions before a descriptor, or after a welcome. */
-void versions_before_descriptor(struct node *node, struct link *link);
-void versions_after_welcome(struct node *node, struct link *link);
+/* Sends this member's versions, which precede each descriptor. */
+void versions_tell(struct node *node, struct link *link);
 
-/* Returns whether a peer supports the version of the log. If it has not sent
- * its versions yet, the handshake is repeated when it does. */
+/* Returns whether a peer's versions allow this member to work with it. */
+bool versions_admit(const struct node *node, const struct link *link);
+
+/* The same, but a peer that isn't admitted yet is greeted again later. */
 bool versions_may_join(struct node *node, struct link *link);
 
 /* Takes the cluster in a peer's descriptor; 0 if the peer waits to join one.
- * Members exchange the version of their cluster only if it is the same. */
+ * The peer's version counts only if the cluster is the same. */
 void versions_greeted(struct node *node, struct link *link, uint64_t cluster);
 
 /* Handles the message `version`. ERR_MALFORMED. */
@@ -68,10 +74,10 @@ void versions_greeted(struct node *node, struct link *link, uint64_t cluster);
 /* Follows a new version in the state, which came by the log or a snapshot. */
 void versions_follow(struct node *node);
 
+/* versions_turn() raises the version to the floor, and versions_tick() beyond.
+ */
+void versions_turn(struct node *node);
 void versions_tick(struct node *node);
-
-/* Returns whether all members support a version, or may be about to say so. */
-bool versions_expect(const struct node *node, uint32_t version);
 
 /* Corrects what each member last heard from this one about the hold. A member
  * that catches up can apply a hold, greet a peer and apply the release within
@@ -86,6 +92,13 @@ void version_hold_tick(struct node *node);
 
 /* Returns whether the log or this member's file holds the version. */
 bool version_hold_is_on(const struct node *node);
+
+/* Returns whether a hold keeps the cluster from this version. Only a hold in
+ * the log keeps it from the floor. */
+bool version_hold_forbids(const struct node *node, uint32_t version);
+
+/* Returns whether the file is a hold that the log has never had. */
+bool version_hold_has_new_file(const struct node *node);
 
 /* Returns whether the hold would outlast this member. */
 bool version_hold_is_committed(const struct node *node);

@@ -39,9 +39,7 @@ bool voters_admit_this_member(const struct node *node)
 /* Even a fixed set of voters replaces an outdated member by its successor. */
 static bool has_plans(const struct node *node)
 {
-    return voters_are_chosen(node) ||
-           (node->machine.version >= COMMAND_VERSION_6 &&
-            membership_count_outdated(node) > 0);
+    return voters_are_chosen(node) || membership_count_outdated(node) > 0;
 }
 
 /* Returns whether the cluster was bootstrapped from a list of members. Only
@@ -267,7 +265,6 @@ gather(const struct node *node,
         .leader = consensus_leader(node),
         .is_calm = calm_allows_swaps(node),
         .is_complete = (node->self->flags & MEMBER_COVERED) != 0,
-        .keeps_spread = node->machine.version >= COMMAND_VERSION_7,
         .needs_copy =
             replica_sets_have_members(&node->machine.registry.replica_sets)};
 
@@ -446,8 +443,7 @@ static bool may_decide(const struct node *node)
 {
     return has_plans(node) && consensus_is_leader(node) &&
            !mode_is_merging(&node->machine) && consensus_is_caught_up(node) &&
-           consensus_is_membership_committed(node) &&
-           node->machine.version >= COMMAND_VERSION_3;
+           consensus_is_membership_committed(node);
 }
 
 void voters_tick(struct node *node)

@@ -106,8 +106,7 @@ static void note_shortage(struct node *node)
 #endif
 }
 
-/* Earlier releases would count the message as unknown, and others refuse it
- * until this member is added. */
+/* The others refuse the message until this member is added. */
 static void tell_members(struct node *node)
 {
     uint8_t content[4];
@@ -118,7 +117,7 @@ static void tell_members(struct node *node)
     big_endian_put(content, node->self->sleepers_fitting, sizeof(content));
     for (struct link *link = links_next(node, NULL); link != NULL;
          link = links_next(node, link)) {
-        if (link->member != NULL && link->version.known >= COMMAND_VERSION_7) {
+        if (link->member != NULL) {
             links_send_binary(node, link, "memory",
                               bytes_of(content, sizeof(content)));
         }
@@ -167,7 +166,7 @@ static int receive(struct node *node, struct link *link, struct bytes content,
     return 0;
 }
 
-/* It may have returned with an earlier release, which tells nothing. */
+/* It may have returned with other memory, which it tells. */
 static void member_up(struct node *node, struct member *member)
 {
     member->sleepers_fitting = 0;

@@ -206,9 +206,7 @@ static void propose_bootstrap(struct node *node)
     const struct command *command = NULL;
 
     if (!node_awaits_members(node) || !consensus_is_leader(node) ||
-        !consensus_is_caught_up(node) ||
-        node->machine.version < COMMAND_VERSION_3 ||
-        mode_is_merging(&node->machine)) {
+        !consensus_is_caught_up(node) || mode_is_merging(&node->machine)) {
         return;
     }
     if (!mode_awaits_members(&node->machine)) {

@@ -18,8 +18,7 @@ static void grow(struct node *node)
     const struct command command = {.type = COMMAND_GROW};
 
     if (consensus_is_leader(node) && !node->merging->is_growing &&
-        !node->machine.outgoing.has_grown && merging_has_grown(node) &&
-        node->machine.version >= COMMAND_VERSION_3) {
+        !node->machine.outgoing.has_grown && merging_has_grown(node)) {
         node->merging->is_growing =
             consensus_propose(node, &command, NULL, NULL) == 0;
     }
@@ -41,20 +40,15 @@ static void begin(struct node *node)
                                     .cluster.epoch_base = wall_epoch()};
 
     if (!node->merging->has_begun && consensus_is_leader(node) &&
-        node->machine.version >= COMMAND_VERSION_3 &&
         command_may_begin(&node->machine)) {
         node->merging->has_begun =
             consensus_propose(node, &command, NULL, NULL) == 0;
     }
 }
 
-/* If a member is missing or too old, the version stays below 3, and the cluster
- * has to work without that beginning. */
 static bool delays_creations(const struct node *node)
 {
-    return command_may_begin(&node->machine) && !node->merging->has_begun &&
-           (node->machine.version >= COMMAND_VERSION_3 ||
-            parts_expect_version(node, COMMAND_VERSION_3));
+    return command_may_begin(&node->machine) && !node->merging->has_begun;
 }
 
 bool merging_is_beginning(const struct node *node)

@@ -16,9 +16,6 @@ static const char *const reasons[OBSTACLES] = {
 /* Returns why nothing is evicted, or NULL. */
 static const char *find_general_reason(const struct node *node)
 {
-    if (node->machine.version < COMMAND_VERSION_5) {
-        return "cluster_version";
-    }
     return node->settings->evict ? NULL : "turned_off";
 }
 

@@ -56,10 +56,8 @@ void check_config_not_applied(const struct node *node,
 
     while ((agent = agents_next(node, &position)) != NULL) {
         if (agent_lacks_config(node, agent)) {
-            findings_add(findings, agent->worker, "%s",
-                         agent->config.is_supported
-                             ? "a callback is still running"
-                             : "it runs an earlier release of Quorate");
+            findings_add(findings, agent->worker,
+                         "a callback is still running");
         }
     }
 }

@@ -79,7 +79,7 @@ void check_version_waiting(const struct node *node, struct findings *findings)
 {
     const struct member *member;
 
-    if (node->machine.version >= COMMAND_VERSION_MAX) {
+    if (node->machine.version >= command_version_known()) {
         return;
     }
     for (uint32_t i = 0; (member = members_at(&node->members, i)) != NULL;
@@ -88,7 +88,7 @@ void check_version_waiting(const struct node *node, struct findings *findings)
             membership_roles(consensus_membership(node), member->id) != 0) {
             findings_add(findings, member->name, "version %u of %u",
                          (unsigned)node->machine.version,
-                         (unsigned)COMMAND_VERSION_MAX);
+                         command_version_known());
         }
     }
 }

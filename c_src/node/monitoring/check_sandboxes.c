@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Checks of workers and sandboxes. None of them iterates over all sandboxes. */
-#include "cluster/worker_process.h"
 #include "node/monitoring/internal.h"
 #include "node/partitions/partitions.h"
 #include "node/sandboxes/sandboxes.h"
@@ -14,7 +13,6 @@
 #include "registry/conflict_copies.h"
 #include "registry/job_marks.h"
 #include "registry/records.h"
-#include "registry/tree_spec.h"
 #include "registry/troubles.h"
 
 /* --- Workers -------------------------------------------------------------- */
@@ -178,38 +176,12 @@ const struct sandbox *checks_find_unplaced(const struct registry *registry,
     return NULL;
 }
 
-static bool is_durable_tree(const struct sandbox *sandbox)
-{
-    return tree_spec_is_durable(sandbox->spec);
-}
-
-static void add_old_workers(const struct registry *registry,
-                            struct findings *findings)
-{
-    const struct sandbox *tree =
-        checks_find_unplaced(registry, is_durable_tree);
-    const struct worker *worker;
-    size_t position = 0;
-
-    while (tree != NULL &&
-           (worker = map_next(&registry->workers, &position)) != NULL) {
-        if (worker->lease != 0 &&
-            !worker_process_has_durable_trees(worker->process)) {
-            findings_add(findings, worker->name,
-                         "can't run durable trees such as \"%s\"; upgrade this "
-                         "worker and its member to 0.11.0 or later",
-                         sandboxes_label(tree).text);
-        }
-    }
-}
-
 void check_sandboxes_unplaced(const struct node *node,
                               struct findings *findings)
 {
     /* More workers wouldn't help, and another finding has the cause. */
     if (!checks_blame_database(node)) {
         add_count(findings, node->machine.registry.unplaced_count);
-        add_old_workers(&node->machine.registry, findings);
     }
 }
 

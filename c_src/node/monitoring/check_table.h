@@ -912,10 +912,9 @@
     CHECK(config_not_applied, MEMBER, WARNING, 0,                              \
           "This worker has not applied the present revision of the cluster's " \
           "configuration.",                                                    \
-          "A callback is killed at its time limit. A worker of an earlier "    \
-          "release gets no values.",                                           \
-          "Run `quorate config status`. Upgrade the worker, or find out what " \
-          "its callback waits for.")                                           \
+          "A callback is killed at its time limit.",                           \
+          "Run `quorate config status`, and find out what the callback waits " \
+          "for.")                                                              \
     CHECK(deployment_failed, CLUSTER, WARNING, 0,                              \
           "The new release of this application was unhealthy.",                \
           "The deployment was rolled back, or else paused. A rollback is "     \
@@ -1041,10 +1040,8 @@
           "all members support.",                                              \
           "Finish the upgrade.")                                               \
     CHECK(version_waiting, CLUSTER, NOTE, 2000,                                \
-          "The cluster version can't rise until this member runs. A new "      \
-          "cluster has version 1 until all its members have met.",             \
-          "Features of later versions, such as locks, return "                 \
-          "`unsupported`.",                                                    \
+          "The cluster version can't rise until this member runs.",            \
+          "Features of the next version return `unsupported`.",                \
           "Start the member. If it won't return, remove it with "              \
           "`quorate member remove`.")                                          \
     CHECK(version_held, MEMBER, WARNING, 0,                                    \

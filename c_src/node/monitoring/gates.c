@@ -41,8 +41,7 @@ static void find_failing_connection(const struct health_finding *finding,
     }
 }
 
-/* Right after its start, a member doesn't know the findings of the others.
- * Members that know only the first version tell none. */
+/* Right after its start, a member doesn't know the findings of the others. */
 static bool has_heard_all(const struct node *node)
 {
     const struct member *member;
@@ -52,7 +51,6 @@ static bool has_heard_all(const struct node *node)
         const struct neighbour *neighbour = neighbour_of(node, member);
 
         if (member != node->self && member->is_up &&
-            versions_known(node, member) > COMMAND_VERSION_FIRST &&
             membership_roles(consensus_membership(node), member->id) != 0 &&
             (neighbour == NULL || !neighbour->has_said)) {
             return false;

@@ -229,7 +229,7 @@ bool tolerance_sets_zone(const struct node *node)
     return location_domain_of(bytes_of_string(node->settings->zone)) != 0;
 }
 
-/* A member of 0.6.0 only tells its own setting, in the message `location`. */
+/* The message `location` has a member's own setting. */
 static bool anyone_sets_zone(const struct node *node)
 {
     for (uint32_t i = 0; i < node->members.count; i++) {
@@ -260,17 +260,14 @@ void check_zone_unknown(const struct node *node, struct findings *findings)
     for (uint32_t i = 0; node->is_ready && i < node->members.count; i++) {
         const struct member *member = members_at(&node->members, i);
         const struct spread_domains *domains = &member->location.domains;
-        bool is_old = versions_known(node, member) < COMMAND_VERSION_6;
 
         if (!member->is_expected || !member->is_up) {
             continue;
         }
         if (has_zones && domains->at[SPREAD_ZONE] == 0) {
-            findings_add(findings, member->name, "its zone is unknown%s",
-                         is_old ? "; its release has no setting `zone`" : "");
+            findings_add(findings, member->name, "its zone is unknown");
         } else if (has_hosts && domains->at[SPREAD_HOST] == 0) {
-            findings_add(findings, member->name, "its host is unknown%s",
-                         is_old ? "; its release doesn't tell it" : "");
+            findings_add(findings, member->name, "its host is unknown");
         }
     }
 }

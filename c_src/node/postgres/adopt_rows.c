@@ -79,16 +79,6 @@ static void adopted(struct node *node, void *arg,
         result->rv == ERR_TIMEOUT || result->rv == ERR_NOMEM ||
         result->rv == ERR_STATE_LOST) {
         fail_page(adoption);
-    } else if (result->rv == ERR_UNSUPPORTED && arg != NULL &&
-               !registry_id_is_reserved(((struct pg_job *)arg)->id)) {
-        if (!adoption->lacks_version) {
-            log_line(
-                LOG_WARN, "postgres_adoption_waits",
-                "why=\"the database has locks, which need cluster version 8; "
-                "see `quorate cluster version`\"");
-        }
-        adoption->lacks_version = true;
-        fail_page(adoption);
     } else if (result->rv == ERR_EVICTED || result->rv == ERR_STALE_VERSION) {
         adoption->has_failed = true;
     } else if (result->rv == ERR_LIMIT && is_registry_full(node)) {

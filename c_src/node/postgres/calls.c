@@ -61,8 +61,7 @@ static void put_status(struct node *node, const struct api_request *api,
 
     (void)api;
     pair_key(&map, "postgres");
-    if (postgres_status(node) == POSTGRES_STARTING && postgres_is_held(node) &&
-        node->machine.version >= COMMAND_VERSION_4) {
+    if (postgres_status(node) == POSTGRES_STARTING && postgres_is_held(node)) {
         /* Scripts wait for `ready` before they restore or adopt. */
         etf_put_atom(result, node->settings->await_restore ? "ready" : "held");
     } else {
@@ -78,9 +77,7 @@ static void put_status(struct node *node, const struct api_request *api,
     pair_u64(&map, "timeline", database->server.timeline);
     pair_bool(&map, "synchronous", database->server.is_synchronous);
     pair_bool(&map, "hold_pending", node->postgres->work_hold.row.is_pending);
-    pair_bool(
-        &map, "holds_timers",
-        members_all_have(&node->members, node->self, MEMBER_HOLDS_TIMERS));
+    pair_bool(&map, "holds_timers", true); /* for commands of 0.13 */
     put_others(node, &map);
 }
 

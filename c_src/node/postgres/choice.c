@@ -46,7 +46,6 @@ bool postgres_is_chosen(const struct node *node, const struct api_request *api)
         return postgres_stores(sandbox); /* for its conflict copy */
     }
     return node->postgres->store != NULL &&
-           node->machine.version >= COMMAND_VERSION_4 &&
            choice_is_wanted(node, api->options);
 }
 

@@ -81,9 +81,6 @@ static const char *find_obstacle(const struct node *node)
     if (node_awaits_members(node)) {
         return "cluster_size is not met";
     }
-    if (node->machine.version < COMMAND_VERSION_5) {
-        return "the cluster version is below 5";
-    }
     if (mode_is_merging(&node->machine) || node->is_leaving) {
         return "this member is merging or stopping";
     }

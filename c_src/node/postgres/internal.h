@@ -44,7 +44,6 @@ struct watch {
     uint64_t beat;          /* the greatest one seen */
     bool was_synchronous;   /* at the previous probe */
     enum pg_action action;  /* of the next probe */
-    uint32_t unbound_count; /* probes since the leader wants to bind it */
     uint64_t reconnect_ms;  /* the next one, while the server is of no use */
     uint64_t noted_ms;      /* when the log got a beat */
     uint64_t changed_epoch; /* of the row at the last beat, ... */
@@ -155,7 +154,6 @@ struct adoption {
     bool has_failed;     /* one of them; the page is repeated */
     bool is_paused;      /* until the next tick */
     bool is_full;        /* the registry */
-    bool lacks_version;  /* for a lock; this was logged */
     bool is_listed;
     uint64_t lost;        /* rows */
     uint64_t lost_before; /* the page */

@@ -33,7 +33,6 @@ struct standing standing_of(const struct node *node)
         .restored_ms = machine->backups.restored_ms,
         .states_in_database = postgres_count(node),
         .states_on_members = postgres_count_others(node),
-        .knows_rule = machine->version >= COMMAND_VERSION_7,
         .awaits_members = node_awaits_members(node),
         .is_merging = mode_is_merging(machine),
         .is_merge_target = machine->sources.sandbox_count > 0,

@@ -13,8 +13,7 @@
 enum {
     RETRY_TICKS = 4,
     RECONNECT_MS = 1000,
-    CAUSE_MS = 5000, /* between two causes of one outage in the log */
-    UNBOUND_PROBES_MAX = 20,
+    CAUSE_MS = 5000,     /* between two causes of one outage in the log */
     NOTE_MS = 60000,     /* between two beats in the log */
     RULE_NOTE_MS = 2000, /* with takeovers, which only the log prevents */
 };
@@ -125,14 +124,7 @@ static void bind(struct node *node)
 {
     struct command command = watch_step(node, DATABASE_BIND);
 
-    /* A new cluster raises its version within moments. */
-    if (postgres_leads(node) && node->machine.version < COMMAND_VERSION_4) {
-        if (++node->postgres->watch.unbound_count > UNBOUND_PROBES_MAX) {
-            set_status(node, POSTGRES_UNAVAILABLE,
-                       "the cluster has a version below 4; finish the upgrade");
-            return;
-        }
-    } else if (postgres_leads(node)) {
+    if (postgres_leads(node)) {
         rule_begin(node);
         command.database.key = rng_next(&node->rng) | 1;
         command.database.owner = rng_next(&node->rng) | 1;

@@ -5,7 +5,6 @@
  * that is on another worker. */
 #include "api/results.h"
 #include "base/err.h"
-#include "cluster/worker_process.h"
 #include "etf/build.h"
 #include "etf/term.h"
 #include "node/postgres/postgres.h"
@@ -85,9 +84,6 @@ static void begin(struct node *node, struct request *request)
     } else if (sandbox->worker == NULL ||
                (sandbox->worker == target && !sandbox->is_moving)) {
         moving_answer(node, request, sandbox);
-    } else if (tree_spec_is_durable(sandbox->spec) &&
-               !worker_process_has_durable_trees(target->process)) {
-        request_fail(node, request, ERR_UNSUPPORTED);
     } else if (postgres_refuses_start(node, sandbox)) {
         request_fail(node, request, ERR_STORE);
     } else {
@@ -201,10 +197,6 @@ static void propose_change(struct node *node, struct request *request,
     }
     if (postgres_is_lacking(node, request->api.options)) {
         request_badarg(node, request, "no_postgres");
-        return;
-    }
-    if (spec.size > 0 && node->machine.version < COMMAND_VERSION_4) {
-        request_fail(node, request, ERR_UNSUPPORTED);
         return;
     }
     buf_init(&options, REGISTRY_OPTIONS_SIZE_MAX);

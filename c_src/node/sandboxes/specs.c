@@ -4,7 +4,6 @@
  * builds on the present specification, and must not overtake another change. */
 #include "api/results.h"
 #include "base/err.h"
-#include "cluster/worker_process.h"
 #include "etf/build.h"
 #include "etf/term.h"
 #include "node/sandboxes/internal.h"
@@ -115,17 +114,10 @@ static bool check_durable(struct node *node, struct request *request,
     static const char use_library[] =
         "the state of a durable tree has to be converted; call "
         "quorate:change_sandbox/2 on a node with the quorate application";
-    bool is_durable = tree_spec_is_durable(spec);
 
-    if (is_durable == tree_spec_is_durable(sandbox->spec)) {
-        return true;
-    }
-    if (!is_durable && request->api.has_tree) {
+    if (request->api.has_tree && !tree_spec_is_durable(spec) &&
+        tree_spec_is_durable(sandbox->spec)) {
         return refuse(node, request, (struct term_value)OF_STRING(use_library));
-    }
-    if (is_durable && sandbox->worker != NULL &&
-        !worker_process_has_durable_trees(sandbox->worker->process)) {
-        return refuse(node, request, (struct term_value)OF_ATOM("unsupported"));
     }
     return true;
 }

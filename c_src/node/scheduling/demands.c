@@ -87,12 +87,6 @@ static bool is_too_early(const struct worker_row *row,
            (choice->origin == 0 || choice->origin != row->id);
 }
 
-static bool is_durable_tree(const struct selector_choice *choice)
-{
-    return tree_spec_is_durable(choice->sandbox != NULL ? choice->sandbox->spec
-                                                        : choice->spec);
-}
-
 static bool is_avoided(const struct node *node, size_t i,
                        const struct selector_choice *choice)
 {
@@ -104,13 +98,6 @@ static bool is_avoided(const struct node *node, size_t i,
            (choice->refused != NULL &&
             missing_code_refused(choice->refused, row->lease_id)) ||
            (choice->is_move && row->is_crowded) ||
-           (row->lacks_chains && options_are_chained(choice->options)) ||
-           (row->lacks_periodic && options_need_version_5(choice->options)) ||
-           (row->lacks_job_options &&
-            options_have_job_options(choice->options)) ||
-           (row->lacks_job_states &&
-            options_have_job_states(choice->options)) ||
-           (row->lacks_durable && is_durable_tree(choice)) ||
            (row->lacks_code &&
             missing_code_has(
                 &((const struct worker_local *)table->workers[i]->user_data)
@@ -125,8 +112,7 @@ static bool matters(const struct worker_table *table,
     return choice->excluded_lease != 0 || choice->is_move ||
            (choice->refused != NULL && choice->refused->count > 0) ||
            table->starting_count > 0 || table->full_until_ms > now_ms ||
-           (table->lacking_count > 0 && choice->module != 0) ||
-           (table->old_count > 0 && options_are_chained(choice->options));
+           (table->lacking_count > 0 && choice->module != 0);
 }
 
 static void avoid(const struct node *node, struct selection *selection,

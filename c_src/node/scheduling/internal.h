@@ -171,7 +171,6 @@ struct selector_choice {
     const struct sandbox *sandbox; /* if it exists: it doesn't count for its own
                                       group */
     struct bytes id;               /* if it doesn't exist yet */
-    struct bytes spec;             /* idem */
     uint64_t origin; /* members_id_of() the calling node; 0: none */
     bool may_start;  /* also workers that are still starting */
     bool is_move;    /* not those that get many already */

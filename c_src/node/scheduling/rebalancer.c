@@ -240,9 +240,7 @@ static bool is_calm(const struct node *node)
 {
     return node->now_ms >= node->scheduling->rebalancer.calm_ms &&
            !node->scheduling->is_placing &&
-           !mode_holds_leases(&node->machine) &&
-           node->machine.version >= COMMAND_VERSION_3 &&
-           plans_paused_s(node) == 0 &&
+           !mode_holds_leases(&node->machine) && plans_paused_s(node) == 0 &&
            list_is_empty(&node->scheduling->plans) &&
            (is_run_active(&node->scheduling->rebalancer) ||
             !is_partitioned(node)) &&

@@ -203,7 +203,6 @@ int scheduler_select(struct node *node, const struct placement_request *request,
     struct selector_choice choice = {.module =
                                          missing_code_module(sandbox->spec),
                                      .id = sandbox->id,
-                                     .spec = sandbox->spec,
                                      .options = sandbox->options,
                                      .resources = sandbox->resources,
                                      .origin = sandbox->origin};
@@ -211,8 +210,6 @@ int scheduler_select(struct node *node, const struct placement_request *request,
 
     if (rv == ERR_NO_CAPACITY && choice.module != 0) {
         choice.module = 0; /* it may have been loaded since */
-        /* An old worker refuses a durable tree, which then waits. */
-        choice.spec = bytes_of(NULL, 0);
         rv = selector_choose(node, request, &choice, ret_view);
     }
     if (rv == ERR_NO_CAPACITY) {

@@ -4,7 +4,6 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "cluster/worker_process.h"
 #include "node/scheduling/internal.h"
 
 enum {
@@ -215,22 +214,6 @@ static void write_row(struct node *node, struct worker *worker,
     selector_describe(node, worker, &figures);
     table->starting_count -= row->is_starting;
     table->lacking_count -= row->lacks_code;
-    table->old_count -= row->is_old;
-    /* A lease keeps its features, so they are not decoded for each claim. */
-    row->is_old = worker->lease != 0 &&
-                  (row->is_old || row->lease != worker->lease) &&
-                  !(worker_process_has_durable_trees(worker->process) &&
-                    worker_process_has_job_states(worker->process));
-    row->lacks_durable =
-        row->is_old && !worker_process_has_durable_trees(worker->process);
-    row->lacks_job_states =
-        row->is_old && !worker_process_has_job_states(worker->process);
-    row->lacks_job_options =
-        row->is_old && !worker_process_has_job_options(worker->process);
-    row->lacks_periodic =
-        row->is_old && !worker_process_repeats_timers(worker->process);
-    row->lacks_chains =
-        row->is_old && !worker_process_reads_chains(worker->process);
     if (row->lease != worker->lease) {
         row->lease = worker->lease;
         row->lease_id = selector_lease_id(worker);
@@ -245,7 +228,6 @@ static void write_row(struct node *node, struct worker *worker,
     }
     table->starting_count += row->is_starting;
     table->lacking_count += row->lacks_code;
-    table->old_count += row->is_old;
     /* Whether a starting worker is ready depends on the sandbox: demands.c. */
     figures.is_ready |= row->is_starting;
     figures.domain = table->figures.rows[local->row].domain;

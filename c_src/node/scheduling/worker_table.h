@@ -54,18 +54,12 @@ struct group_claim {
 /* What placement/ doesn't know of a worker. */
 struct worker_row {
     uint64_t lease;
-    uint64_t lease_id;      /* see selector_lease_id() */
-    uint64_t id;            /* members_id_of() its name */
-    uint32_t tally;         /* of one group, while its sandboxes are counted */
-    bool is_starting;       /* accepts only what its own node creates */
-    bool is_crowded;        /* many sandboxes are about to come */
-    bool lacks_code;        /* of some modules */
-    bool is_old;            /* has a lease, and lacks one of these features: */
-    bool lacks_durable;     /* is old, and has no durable trees */
-    bool lacks_job_states;  /* is old, and can't keep failed jobs */
-    bool lacks_job_options; /* is old, and has no options for jobs either */
-    bool lacks_periodic;    /* is old, and has no periodic timers either */
-    bool lacks_chains;      /* is old, and can't read chains either */
+    uint64_t lease_id; /* see selector_lease_id() */
+    uint64_t id;       /* members_id_of() its name */
+    uint32_t tally;    /* of one group, while its sandboxes are counted */
+    bool is_starting;  /* accepts only what its own node creates */
+    bool is_crowded;   /* many sandboxes are about to come */
+    bool lacks_code;   /* of some modules */
     uint64_t full_until_ms;
 };
 
@@ -77,7 +71,6 @@ struct worker_table {
     size_t room;             /* rows allocated */
     uint32_t starting_count; /* rows with these flags */
     uint32_t lacking_count;
-    uint32_t old_count;
     uint64_t full_until_ms; /* no worker is full for longer: full_workers.c */
     struct cpu_floor cpu_floor;
     uint64_t cpu_due_ms;

@@ -12,17 +12,11 @@ enum {
     TERM_SIZE_MAX = 64 * 1024, /* bytes of a question or an answer */
 };
 
-/* Members of earlier releases would never answer. */
 static struct link *link_to(const struct node *node,
                             const struct member *member, void *user)
 {
-    struct link *link = links_member(node, member->id);
-
     (void)user;
-    return link != NULL && (link->version.known == 0 ||
-                            link->version.known >= COMMAND_VERSION_4)
-               ? link
-               : NULL;
+    return links_member(node, member->id);
 }
 
 static const struct survey_members members = {"security_ask", link_to};

@@ -191,6 +191,13 @@ static inline bool node_has_database_trouble(const struct node *node)
            node->now_ms < node->database_trouble_ms + recent_ms;
 }
 
+/* Returns whether this member has applied a cluster version in which it serves.
+ * Until then it only votes, replicates the log, and reports on itself. */
+static inline bool node_is_at_floor(const struct node *node)
+{
+    return node->machine.version >= COMMAND_VERSION_FLOOR;
+}
+
 /* Returns whether this is a new cluster that creates nothing before it has its
  * first members. */
 static inline bool node_awaits_members(const struct node *node)

@@ -189,11 +189,6 @@ enum majority parts_majority(const struct node *node)
     RETURN_ANSWER(enum majority, MAJORITY_THERE, majority, node);
 }
 
-bool parts_expect_version(const struct node *node, uint32_t version)
-{
-    RETURN_ANSWER(bool, false, expects_version, node, version);
-}
-
 bool parts_delay_creations(const struct node *node)
 {
     RETURN_ANSWER(bool, false, delays_creations, node);

@@ -117,8 +117,6 @@ struct part {
     bool (*keeps_loaded)(const struct node *node,
                          const struct sandbox *sandbox);
     enum majority (*majority)(const struct node *node);
-    /* Returns whether the cluster is about to get this version. */
-    bool (*expects_version)(const struct node *node, uint32_t version);
     /* Returns whether this leader is about to set a new cluster's first epoch,
      * which a creation would prevent. */
     bool (*delays_creations)(const struct node *node);
@@ -178,7 +176,6 @@ bool parts_keep_link(const struct node *node, struct bytes name,
                      uint32_t creation);
 bool parts_keep_loaded(const struct node *node, const struct sandbox *sandbox);
 enum majority parts_majority(const struct node *node);
-bool parts_expect_version(const struct node *node, uint32_t version);
 bool parts_delay_creations(const struct node *node);
 bool parts_delay_command(const struct node *node,
                          const struct command *command);

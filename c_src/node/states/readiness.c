@@ -122,10 +122,7 @@ static enum awaited awaited_by_cluster(const struct node *node)
     if (count_incomplete(node, 0) > 0) {
         return AWAITS_REPLICAS;
     }
-    /* Before version 5 no standby copies, but the other replicas outlast one
-     * voter. */
-    return node->machine.version < COMMAND_VERSION_5 ||
-                   (standby != NULL && (standby->flags & MEMBER_HAS_COPY) != 0)
+    return standby != NULL && (standby->flags & MEMBER_HAS_COPY) != 0
                ? AWAITS_NOTHING
                : AWAITS_STANDBY;
 }
@@ -137,9 +134,7 @@ static enum awaited awaited_by_standby(const struct node *node)
     const struct membership *now = consensus_membership(node);
     enum awaited awaited = awaited_by_cluster(node);
 
-    for (uint32_t i = 0;
-         awaited == AWAITS_NOTHING &&
-         node->machine.version >= COMMAND_VERSION_7 && i < now->voter_count;
+    for (uint32_t i = 0; awaited == AWAITS_NOTHING && i < now->voter_count;
          i++) {
         const struct member *voter =
             members_by_id(&node->members, now->voters[i]);
@@ -160,10 +155,7 @@ static enum awaited awaited_by_spare(const struct node *node)
 
         flags |= member->is_up ? member->flags : 0U;
     }
-    /* Members of earlier releases set neither flag. */
-    return (flags & MEMBER_UNCOVERED) == 0 &&
-                   ((flags & MEMBER_COVERED) != 0 ||
-                    membership_descriptor(node)->version < COMMAND_VERSION_5)
+    return (flags & MEMBER_UNCOVERED) == 0 && (flags & MEMBER_COVERED) != 0
                ? AWAITS_NOTHING
                : AWAITS_STANDBY;
 }

@@ -237,8 +237,7 @@ void set_aside_tell(struct node *node, struct link *link)
 {
     const struct set_aside *aside = &node->states->set_aside;
 
-    if (aside->had_files && link != NULL && link->member != NULL &&
-        link->version.known >= COMMAND_VERSION_7) {
+    if (aside->had_files && link != NULL && link->member != NULL) {
         links_send_binary(node, link, "set_aside",
                           bytes_of_string(aside->files.text));
     }

@@ -98,7 +98,7 @@ static struct link *link_to(const struct node *node,
         }
     }
     return member->is_expected && partitions_reaches(node, member)
-               ? tracing_link(node, member)
+               ? links_member(node, member->id)
                : NULL;
 }
 

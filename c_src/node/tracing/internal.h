@@ -52,8 +52,6 @@ struct tracing {
 /* Returns the next span that is no copy, or NULL. */
 const struct span_slot *tracing_next(const struct node *node,
                                      struct span_cursor *cursor);
-/* Returns the link to a member that knows the messages of this part. */
-struct link *tracing_link(const struct node *node, const struct member *member);
 
 /* correlate.c */
 void correlate_start(struct node *node, struct request *request);

@@ -75,7 +75,8 @@ static void follow_members(struct node *node)
 
     node->tracing->follow_due_ms = node->now_ms + FOLLOW_MS;
     for (uint32_t i = 0; i < node->members.count; i++) {
-        struct link *link = tracing_link(node, members_at(&node->members, i));
+        struct link *link =
+            links_member(node, members_at(&node->members, i)->id);
 
         if (link != NULL &&
             links_send(node, link, "follow_spans",

@@ -30,14 +30,6 @@ const struct span_slot *tracing_next(const struct node *node,
     return NULL;
 }
 
-struct link *tracing_link(const struct node *node, const struct member *member)
-{
-    struct link *link = links_member(node, member->id);
-
-    return link != NULL && link->version.known >= COMMAND_VERSION_4 ? link
-                                                                    : NULL;
-}
-
 /* --- Calls ---------------------------------------------------------------- */
 
 static bool read_type(struct bytes raw, struct span *event)

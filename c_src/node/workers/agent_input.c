@@ -108,11 +108,10 @@ static void take_keepalive(struct node *node, struct agent *agent,
     }
 }
 
-static bool lacks_code(const struct node *node, const struct sandbox *sandbox,
-                       enum command_type type, struct bytes reason)
+static bool lacks_code(const struct sandbox *sandbox, enum command_type type,
+                       struct bytes reason)
 {
     return type == COMMAND_FAILED && sandbox->status == SANDBOX_STARTING &&
-           node->machine.version >= COMMAND_VERSION_2 &&
            missing_code_is(reason);
 }
 
@@ -121,8 +120,7 @@ static bool lacks_code(const struct node *node, const struct sandbox *sandbox,
 static void note_saved(struct node *node, const struct sandbox *sandbox)
 {
     if (sandbox->has_shown_state && !sandbox->has_state &&
-        !postgres_stores(sandbox) &&
-        node->machine.version >= COMMAND_VERSION_6) {
+        !postgres_stores(sandbox)) {
         consensus_submit(node, &(struct command){.type = COMMAND_SAVED,
                                                  .id = sandbox->id,
                                                  .epoch = sandbox->epoch});
@@ -156,7 +154,7 @@ static void receive_report(struct node *node, const struct link *link,
         !access_allows_pid(node, link, term, "started")) {
         return;
     }
-    if (lacks_code(node, sandbox, type, term)) {
+    if (lacks_code(sandbox, type, term)) {
         /* It has not failed: other workers may have the code. */
         command.type = COMMAND_RETURN;
         term = term.size > term_max ? missing_code_reason() : term;

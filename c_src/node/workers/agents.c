@@ -244,9 +244,7 @@ static void send_attached(struct node *node, const struct agent *agent)
 {
     struct term_map map = agent_body(node, agent);
 
-    if (agents_can_extend(node)) {
-        pair_u64(&map, "stop_extension", agent_extension_ms(node, agent));
-    }
+    pair_u64(&map, "stop_extension", agent_extension_ms(node, agent));
     pair_u64(&map, "stop_budget", node->settings->stop_budget_ms);
     pair_atom(&map, "on_hung_worker",
               node->settings->on_hung_worker == SETTINGS_HUNG_KILL ? "kill"
@@ -448,7 +446,7 @@ void agents_command_refused(struct node *node, const struct command *command,
 /* Returns whether the agent asks for another extension than the log has. */
 static bool wants_extension(const struct node *node, const struct agent *agent)
 {
-    return agent->asks_extension && agents_can_extend(node) &&
+    return agent->asks_extension &&
            agent->extension_ms != agent_extension_ms(node, agent);
 }
 

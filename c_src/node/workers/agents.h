@@ -26,7 +26,6 @@ struct silence_watch {
 
 /* What a worker has made of the cluster's configuration (config_updates.c). */
 struct agent_config {
-    bool is_supported;
     uint64_t applied;   /* the revision that its callbacks have finished */
     uint64_t behind_ms; /* since when it has made no progress; 0: up to date */
     char refusing[64];  /* modules whose callbacks have failed, printable */
@@ -80,12 +79,6 @@ struct agent {
     struct resources capacity;
     uint32_t sandboxes_max;
     bool takes_none; /* its limit is 0 */
-    bool answers_surveys;
-    bool reads_chains;
-    bool repeats_timers;
-    bool has_job_options;
-    bool has_job_states;
-    bool has_durable_trees;
     bool connects_manually;
     uint64_t pings_due_ms; /* see pings.c */
     struct agent_config config;

@@ -152,8 +152,7 @@ static bool is_over(struct node *node, const struct worker *worker,
                           : JOURNAL_CAUSE_DETACHED);
         return true;
     }
-    /* In version 1 the log has no processes, and a new run ends the lease. */
-    return node->machine.version < COMMAND_VERSION_2 && process.pid == 0;
+    return false;
 }
 
 /* --- Refusals ------------------------------------------------------------- */
@@ -233,15 +232,14 @@ bool workers_is_refused(const struct node *node, const struct worker *worker)
            node->now_ms - local->refused_last_ms < WARN_AGAIN_MS;
 }
 
-/* An older worker would keep its lease while its only member is down. */
 static void refuse_too_old(struct node *node, struct link *link,
                            struct bytes pid)
 {
     if (node->now_ms >= node->workers->too_old_ms) {
         node->workers->too_old_ms = node->now_ms + WARN_AGAIN_MS;
         log_line(LOG_WARN, "attach_refused",
-                 "worker=%.*s cause=too_old why=\"postgres_failover needs "
-                 "workers of 0.7.0 or later\"",
+                 "worker=%.*s cause=too_old why=\"its release is older than "
+                 "0.13; roll all members and workers to 0.13 first\"",
                  (int)link->inbox_peer.name.size, link->inbox_peer.name.data);
     }
     refuse(node, link, pid, "too_old");
@@ -255,31 +253,20 @@ static uint8_t served(const struct agent *agent)
     return (uint8_t)(agent->takes_none ? SERVES_NONE : agent->serves);
 }
 
-static uint8_t features_of(const struct node *node, const struct agent *agent)
+static uint8_t features_of(const struct agent *agent)
 {
-    bool has_job_states =
-        agent->has_job_states && node->machine.version >= COMMAND_VERSION_7;
-
-    if (node->machine.version < COMMAND_VERSION_4) {
-        return 0;
-    }
-    return (uint8_t)((agent->reads_chains ? WORKER_READS_CHAINS : 0) |
-                     (agent->repeats_timers ? WORKER_REPEATS_TIMERS : 0) |
-                     (agent->has_job_options ? WORKER_HAS_JOB_OPTIONS : 0) |
-                     (agent->has_durable_trees ? WORKER_HAS_DURABLE_TREES : 0) |
-                     (agent->connects_manually ? WORKER_CONNECTS_MANUALLY : 0) |
-                     (has_job_states ? WORKER_HAS_JOB_STATES : 0));
+    return WORKER_CAPABILITIES |
+           (agent->connects_manually ? WORKER_CONNECTS_MANUALLY : 0);
 }
 
-/* Proposes a command with the agent's process. Its features are left out until
- * all members can read them. */
+/* Proposes a command with the agent's process. */
 static void submit_with_process(struct node *node, const struct agent *agent,
                                 struct command *command)
 {
     struct worker_process process = worker_process_decode(agent->process);
     struct buf text;
 
-    process.features = features_of(node, agent);
+    process.features = features_of(agent);
     buf_init(&text, REGISTRY_PROCESS_SIZE_MAX);
     worker_process_encode(&text, &process);
     command->agent.process =
@@ -291,9 +278,8 @@ static void submit_with_process(struct node *node, const struct agent *agent,
 /* Proposes the attach. `over`: lease of an earlier run that is over, or 0. */
 static void submit(struct node *node, const struct agent *agent, uint64_t over)
 {
-    bool has_process = node->machine.version >= COMMAND_VERSION_2;
     struct command command = {
-        .type = has_process ? COMMAND_ATTACH_PROCESS : COMMAND_ATTACH,
+        .type = COMMAND_ATTACH_PROCESS,
         .worker = agent->worker,
         .lease = over,
         .agent.incarnation =
@@ -335,22 +321,11 @@ void attach_describe(struct node *node, const struct agent *agent)
 void attach_follow(struct node *node, const struct agent *agent,
                    const struct worker *worker)
 {
-    if ((features_of(node, agent) &
+    if ((features_of(agent) &
          ~worker_process_decode(worker->process).features) != 0) {
         attach_describe(node, agent);
     }
     release_updates_offer(node, agent);
-}
-
-void attach_describe_all(struct node *node)
-{
-    const struct agent *agent;
-    size_t position = 0;
-
-    while ((agent = map_next(&node->workers->agents, &position)) != NULL) {
-        attach_describe(node, agent);
-        release_updates_offer(node, agent);
-    }
 }
 
 /* Stores the description of the process, with the node's creation from the
@@ -414,13 +389,6 @@ static void attach(struct node *node, struct link *link,
     agent->capacity = message->capacity;
     agent->sandboxes_max = message->sandboxes_max;
     agent->takes_none = message->takes_none;
-    agent->config.is_supported = message->takes_config;
-    agent->answers_surveys = message->answers_surveys;
-    agent->reads_chains = message->reads_chains;
-    agent->repeats_timers = message->repeats_timers;
-    agent->has_job_options = message->has_job_options;
-    agent->has_job_states = message->has_job_states;
-    agent->has_durable_trees = message->has_durable_trees;
     agent->connects_manually = message->connects_manually;
     agent->releases_told = 0;
     agent->zone_due_ms = 0;
@@ -445,7 +413,10 @@ void attach_receive(struct node *node, struct link *link, struct bytes body)
     if (!access_allows_pid(node, link, message.pid, "attach")) {
         return;
     }
-    link->ignores_cutoffs = !message.holds_timers;
+    if (!message.is_current) {
+        refuse_too_old(node, link, message.pid);
+        return;
+    }
     if (membership_is_waiting(node)) {
         tell_others(node, link, message.pid);
     }
@@ -465,6 +436,10 @@ void attach_receive(struct node *node, struct link *link, struct bytes body)
         return;
     }
     provisional_attached(node, link);
+    if (!node_is_at_floor(node)) {
+        refuse(node, link, message.pid, "busy");
+        return;
+    }
     if (mode_is_stopped(&node->machine) &&
         (worker == NULL || worker->lease == 0)) {
         refuse(node, link, message.pid, "stopped");
@@ -476,10 +451,6 @@ void attach_receive(struct node *node, struct link *link, struct bytes body)
     }
     if (node_awaits_members(node) && !mode_awaits_members(&node->machine)) {
         refuse(node, link, message.pid, "busy"); /* AWAIT comes first */
-        return;
-    }
-    if (node->settings->postgres_failover && !message.ends_leases) {
-        refuse_too_old(node, link, message.pid);
         return;
     }
     if (!postgres_allows_lease(node, worker)) {

@@ -18,16 +18,8 @@ struct attach_message {
     struct resources capacity;
     uint32_t sandboxes_max; /* 0: no limit given */
     bool takes_none;        /* the limit is 0 */
-    bool answers_surveys;
-    bool takes_config;
-    bool reads_chains;
-    bool repeats_timers;
-    bool has_job_options;
-    bool ends_leases; /* by its own clock, if a lease is `limited` */
-    bool has_job_states;
-    bool has_durable_trees;
     bool connects_manually;
-    bool holds_timers;
+    bool is_current; /* of 0.13 or later, which have that key */
     enum worker_serves serves;
     struct bytes running;     /* raw list */
     struct bytes provisional; /* raw list of ids; or empty */

@@ -28,7 +28,7 @@ static void send_items(struct node *node, struct agent *agent,
         registry_worker(&node->machine.registry, agent->worker);
     struct term_map map;
 
-    if (!agent->config.is_supported || agent->lease == 0 || worker == NULL) {
+    if (agent->lease == 0 || worker == NULL) {
         return;
     }
     if (agent->config.behind_ms == 0 &&
@@ -141,25 +141,8 @@ bool agent_refuses_config(const struct agent *agent)
     return agent->lease != 0 && agent->config.refusing[0] != '\0';
 }
 
-/* The members' settings are of no use to a worker. */
-static bool has_keys_for_workers(const struct config_store *store)
-{
-    struct cursor cursor = cursor_of(buf_bytes(&store->table));
-    struct config_item item;
-
-    while (config_item_next(&cursor, &item)) {
-        if (!cluster_setting_exists(item.key)) {
-            return true;
-        }
-    }
-    return false;
-}
-
 bool agent_lacks_config(const struct node *node, const struct agent *agent)
 {
-    if (!agent->config.is_supported) {
-        return agent->lease != 0 && has_keys_for_workers(&node->machine.config);
-    }
     return agent->lease != 0 && agent->config.behind_ms != 0 &&
            node->now_ms - agent->config.behind_ms >= OVERDUE_MS;
 }

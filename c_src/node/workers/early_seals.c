@@ -273,8 +273,7 @@ void early_seals_turn(struct node *node)
         next = item->next;
         go_on(node, LIST_ENTRY(item, struct early_seal, link));
     }
-    if (node->machine.version >= COMMAND_VERSION_6 && node->is_ready &&
-        node->machine.registry.sleeping_count > 0 &&
+    if (node->is_ready && node->machine.registry.sleeping_count > 0 &&
         node->workers->agents.count > 0 && mode_may_place(&node->machine)) {
         search_log(node);
     }

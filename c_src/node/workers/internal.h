@@ -65,9 +65,6 @@ struct workers {
     enum saving saving;
     struct worker_problem missing; /* final checkpoints */
     uint64_t missing_s;            /* Unix time of the last one */
-    bool have_job_options;         /* renewals.c: all of them */
-    bool have_job_states;          /* idem */
-    uint64_t old_worker_due_ms;    /* when that is checked again */
 };
 
 extern const struct handler checkpoints_handlers[];
@@ -175,7 +172,6 @@ void loads_event(struct node *node, const struct command_event *event);
 /* peer_reports.c */
 struct peer_report {
     const char *kind; /* of the message between members */
-    uint32_t since;   /* the cluster version from which it is sent */
     /* `local` is NULL for an unknown worker. ERR_MALFORMED. */
     int (*note)(struct node *node, struct worker_local *local,
                 struct bytes raw);
@@ -199,11 +195,10 @@ void round_trips_report(struct node *node, const struct agent *agent,
 void attach_receive(struct node *node, struct link *link, struct bytes body);
 /* Proposes a pending attach again, once for each keep-alive since. */
 void attach_repeat(struct node *node, struct agent *agent);
-/* Updates the log's description of the attached workers. */
+/* Updates the log's description of an attached worker. */
 void attach_describe(struct node *node, const struct agent *agent);
-void attach_describe_all(struct node *node);
-/* Describes the agent again if the log lacks its features: the cluster version
- * was raised while it attached, or the description was lost. */
+/* Describes the agent again if the log lacks its features. A member of 0.13
+ * leaves them out while it catches up. */
 void attach_follow(struct node *node, const struct agent *agent,
                    const struct worker *worker);
 /* Returns whether to keep the existing link of that name, since its node has
@@ -219,8 +214,6 @@ void name_updates_put(struct node *node, const struct agent *agent,
                       struct term_map *map, uint64_t index);
 
 /* renewals.c */
-/* Returns whether the cluster's version has extensions of the stop budget. */
-bool agents_can_extend(const struct node *node);
 /* Returns the committed extension. */
 uint32_t agent_extension_ms(const struct node *node, const struct agent *agent);
 /* The rule on leases (node/postgres/lease_rule.c): whether the agent may be

@@ -9,7 +9,7 @@
 
 #include <math.h>
 
-enum { FIRST_FIGURES = 2 }; /* known before version 3; each report has them */
+enum { FIRST_FIGURES = 2 }; /* each report has them */
 
 /* --- From agents ---------------------------------------------------------- */
 
@@ -121,17 +121,13 @@ static bool is_due(const struct node *node, const struct agent *agent)
 
 static void put_row(struct node *node, struct buf *body, struct agent *agent)
 {
-    uint32_t count = node->machine.version >= COMMAND_VERSION_3
-                         ? (uint32_t)LOAD_FIGURES
-                         : (uint32_t)FIRST_FIGURES;
-
     agent->has_new_load = false;
     agent->told_load = agent->load.value;
     agent->told_load_ms = node->now_ms;
     note_load(node, agent->worker, &agent->told_load);
-    etf_put_tuple(body, 1 + count);
+    etf_put_tuple(body, 1 + LOAD_FIGURES);
     etf_put_binary(body, agent->worker);
-    for (uint32_t i = 0; i < count; i++) {
+    for (uint32_t i = 0; i < LOAD_FIGURES; i++) {
         etf_put_u64(body, agent->told_load.figures[i]);
     }
 }

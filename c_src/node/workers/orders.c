@@ -89,11 +89,9 @@ static bool is_bulk(const struct node *node, const struct sandbox *sandbox)
 
 /* Returns whether the log lets a sandbox end itself, unless it is pinned
  * (command/command_sleep.c). */
-static bool can_end_itself(const struct node *node,
-                           const struct sandbox *sandbox)
+static bool can_end_itself(const struct sandbox *sandbox)
 {
-    return node->machine.version >= COMMAND_VERSION_5 &&
-           registry_module_of(sandbox).size > 0;
+    return registry_module_of(sandbox).size > 0;
 }
 
 /* Returns whether a server has to count this start (registry/troubles.h). */
@@ -125,8 +123,7 @@ static void put_origin(const struct node *node, const struct sandbox *sandbox,
 }
 
 /* If the state is lost, the agent fails the start: only it knows that an
- * earlier order has started nothing. An older agent fails for lack of a
- * specification. */
+ * earlier order has started nothing. */
 static void send_start(struct node *node, const struct agent *agent,
                        const struct sandbox *sandbox, struct bytes options,
                        const struct state_completion *recovered)
@@ -169,7 +166,7 @@ static void send_start(struct node *node, const struct agent *agent,
     if (is_bulk(node, sandbox)) {
         pair_bool(&map, "bulk", true);
     }
-    if (!sandbox->is_pinned && can_end_itself(node, sandbox) &&
+    if (!sandbox->is_pinned && can_end_itself(sandbox) &&
         !registry_is_on_trial(&node->machine.registry, sandbox)) {
         pair_bool(&map, "may_sleep", true);
     }
@@ -233,8 +230,7 @@ static void put_target(const struct node *node, struct term_map *map,
                            : relocation->target->name);
 }
 
-/* `moves`: it continues elsewhere, or later. Older agents know only the reason,
- * and do nearly the same. */
+/* `moves`: it continues elsewhere, or later. */
 void orders_send_stop(struct node *node, const struct agent *agent,
                       const struct sandbox *sandbox, const char *reason,
                       bool moves)
@@ -275,7 +271,7 @@ void orders_options(struct node *node, const struct sandbox *sandbox)
     const struct agent *agent = orders_agent_of(node, sandbox);
     struct term_map map;
 
-    if (agent != NULL && sandbox->is_pinned && can_end_itself(node, sandbox)) {
+    if (agent != NULL && sandbox->is_pinned && can_end_itself(sandbox)) {
         send_plain(node, agent, "pinned", sandbox);
     }
     if (agent == NULL || !sandbox->has_changed) {
@@ -342,8 +338,7 @@ static void note_suspect(struct node *node, struct agent *agent,
                          const struct sandbox *sandbox)
 {
     if ((sandbox->was_lost || sandbox->is_troubled) && agent->link != NULL &&
-        sandbox->epoch > agent->ordered_epoch &&
-        node->machine.version >= COMMAND_VERSION_5) {
+        sandbox->epoch > agent->ordered_epoch) {
         agent->ordered_epoch = sandbox->epoch;
         consensus_submit(node, &(struct command){.type = COMMAND_ORDERED,
                                                  .worker = agent->worker,

@@ -19,7 +19,7 @@ void peer_reports_pass(struct node *node, const struct peer_report *report,
 {
     if (report->note(node, peer_reports_worker(node, worker), raw) != 0) {
         node->counters.unknown_messages++;
-    } else if (node->machine.version >= report->since) {
+    } else {
         struct buf *body = result_begin(node);
 
         TERM_PUT_TUPLE(body, OF_BINARY(worker), OF_RAW(raw));

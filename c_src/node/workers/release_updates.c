@@ -20,7 +20,6 @@ void release_updates_offer(struct node *node, const struct agent *agent)
 
     /* Without a lease the log may still have the offer of an earlier run. */
     if (agent->releases.size > 0 &&
-        node->machine.version >= COMMAND_VERSION_4 &&
         (agent->lease == 0 || worker == NULL ||
          !bytes_equal(worker->releases, agent->releases))) {
         consensus_submit(node, &command);

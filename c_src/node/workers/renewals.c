@@ -9,7 +9,6 @@
  *                                     sent                 sent
  *
  * This is correct if no entry before the renewal can end the lease. */
-#include "cluster/worker_process.h"
 #include "etf/build.h"
 #include "node/consensus/member_clocks.h"
 #include "node/postgres/postgres.h"
@@ -17,13 +16,7 @@
 
 enum {
     LOOKED_AT_A_TURN = 64, /* entries */
-    WORKERS_LOOK_MS = 200, /* between two passes over all workers */
 };
-
-bool agents_can_extend(const struct node *node)
-{
-    return node->machine.version >= COMMAND_VERSION_4;
-}
 
 uint32_t agent_extension_ms(const struct node *node, const struct agent *agent)
 {
@@ -35,48 +28,18 @@ uint32_t agent_extension_ms(const struct node *node, const struct agent *agent)
                : 0;
 }
 
-static bool do_all_workers(const struct registry *registry,
-                           bool (*support)(struct bytes process))
-{
-    const struct worker *worker;
-    size_t position = 0;
-
-    while ((worker = map_next(&registry->workers, &position)) != NULL) {
-        if (worker->lease != 0 && !support(worker->process)) {
-            return false;
-        }
-    }
-    return true;
-}
-
-/* Says which sandbox options a server may take before it needs them, because
- * they rule out no worker.
+/* Says which sandbox options a server may take before it needs them.
  *
- * The option `outbox` must not cost a server that never uses it anything. But
- * before version 6 a recovery would wake the server, and a cluster that has
- * never had several voters may still have to merge into an older cluster.
- * Servers with jobs go by `long_chains` instead: they nearly always need their
- * options, and a merge drops unused ones (quorate_merge_record.erl). */
+ * The option `outbox` must not cost a server that never uses it anything, and a
+ * cluster that has never had several voters may still have to merge. Servers
+ * with jobs go by `long_chains` instead: they nearly always need their options.
+ */
 void agents_put_outboxes(struct node *node, struct term_map *map)
 {
-    const struct registry *registry = &node->machine.registry;
-    struct workers *workers = node->workers;
-
-    if (node->now_ms >= workers->old_worker_due_ms) {
-        workers->have_job_options =
-            do_all_workers(registry, worker_process_has_job_options);
-        workers->have_job_states =
-            do_all_workers(registry, worker_process_has_job_states);
-        workers->old_worker_due_ms = node->now_ms + WORKERS_LOOK_MS;
-    }
-    if (node->machine.version >= COMMAND_VERSION_6 &&
-        node->machine.outgoing.has_grown && workers->have_job_options) {
+    if (node->machine.outgoing.has_grown) {
         pair_bool(map, "outboxes", true);
     }
-    if (node->machine.version >= COMMAND_VERSION_7 &&
-        workers->have_job_states) {
-        pair_bool(map, "long_chains", true);
-    }
+    pair_bool(map, "long_chains", true);
 }
 
 bool agent_may_get_lease(const struct node *node, const struct agent *agent)
@@ -119,7 +82,7 @@ void agent_tell_renewed(struct node *node, struct agent *agent, uint64_t clock,
     agent_renewed(agent, clock);
     agents_put_limit(node, &map);
     agents_put_time(node, &map);
-    if (agents_can_extend(node) && index != 0) {
+    if (index != 0) {
         pair_u64(&map, "stop_extension", agent_extension_ms(node, agent));
     }
     if (agent->asks_names && index != 0) {

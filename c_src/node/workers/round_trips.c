@@ -35,8 +35,8 @@ static int note_report(struct node *node, struct worker_local *local,
     return 0;
 }
 
-static const struct peer_report round_trips = {
-    .kind = "round_trips", .since = COMMAND_VERSION_4, .note = note_report};
+static const struct peer_report round_trips = {.kind = "round_trips",
+                                               .note = note_report};
 
 void round_trips_report(struct node *node, const struct agent *agent,
                         struct bytes raw)

@@ -211,15 +211,13 @@ void seals_finish(struct node *node, struct sandbox *sandbox,
 }
 
 /* Returns whether the seal should try to write nothing. The replicas of a
- * sandbox that has slept nearly always agree. A leader of an earlier release
- * would move such a state without its promises. */
+ * sandbox that has slept nearly always agree. */
 static bool may_keep(const struct node *node, const struct sandbox *sandbox)
 {
     const struct sandbox_local *local =
         (const struct sandbox_local *)sandbox->user_data;
 
     return local->is_waking && sandbox->next == NULL &&
-           node->machine.version >= COMMAND_VERSION_4 &&
            seals_count_reached(node, sandbox) == sandbox->replica_count;
 }
 

@@ -92,12 +92,11 @@ static bool send_to_member(struct node *node, uint64_t member, const char *kind,
     return is_sent;
 }
 
-/* Agents of earlier releases would never answer. */
 static bool send_to_agent(struct node *node, const struct message *message)
 {
     const struct agent *agent = agents_find(node, message->worker);
 
-    if (agent == NULL || agent->link == NULL || !agent->answers_surveys) {
+    if (agent == NULL || agent->link == NULL) {
         return false;
     }
     put_message(result_begin(node), message);
@@ -241,8 +240,7 @@ static bool send_question(struct node *node, const struct survey *survey,
                                     .term = buf_bytes(&survey->question)};
 
     return send_to_agent(node, &message) ||
-           (node->machine.version >= COMMAND_VERSION_4 &&
-            worker->member != node->self->id &&
+           (worker->member != node->self->id &&
             send_to_member(node, worker->member, "ask", &message));
 }
 

@@ -48,21 +48,8 @@ static void close_workers(struct node *node)
     freed_names_close(&node->workers->freed_names);
 }
 
-/* This goes by the links, since no worker may have a lease during a restore. */
-static void tell_support(struct node *node)
-{
-    unsigned flag = MEMBER_HOLDS_TIMERS;
-
-    for (const struct link *link = links_next(node, NULL); link != NULL;
-         link = links_next(node, link)) {
-        flag = link->ignores_cutoffs ? 0 : flag;
-    }
-    membership_set_flags(node, MEMBER_HOLDS_TIMERS, flag);
-}
-
 static void tick(struct node *node)
 {
-    tell_support(node);
     agents_tick(node);
     loads_tick(node);
     unreachable_tick(node);
@@ -98,9 +85,6 @@ static void link_down(struct node *node, struct link *link)
  * duplicates. */
 static void on_event(struct node *node, const struct command_event *event)
 {
-    if (event->type == EVENT_VERSION_RAISED) {
-        attach_describe_all(node);
-    }
     config_updates_event(node, event);
     name_updates_event(node, event);
     loads_event(node, event);

@@ -32,7 +32,6 @@ void zone_labels_event(struct node *node, const struct command_event *event)
     if ((event->type != EVENT_LEASE_GRANTED &&
          event->type != EVENT_LEASE_RENEWED &&
          event->type != EVENT_WORKER_CHANGED) ||
-        node->machine.version < COMMAND_VERSION_6 ||
         node->settings->zone_label[0] == '\0') {
         return;
     }

@@ -1,5 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% The hold of the cluster version, in an upgrade from 0.4.
+%% The hold of the cluster version, in an upgrade from the last release. The new members are
+%% today's code with one more cluster version (next_version.c).
 -module(hold_upgrade_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
@@ -8,20 +9,25 @@
 
 %% Longer than a raise takes.
 -define(RAISE_MS, 1500).
+-define(NEXT_VERSION, (?NEWEST_VERSION + 1)).
+-define(LAST_VERSION, 9).
 
 suite() -> [{timetrap, {minutes, 3}}].
 
-all() -> [the_only_new_member_leaves, released_while_the_holder_is_down, an_old_member_holds].
+all() ->
+    [the_only_new_member_leaves, released_while_the_holder_is_down, held_before_a_start,
+     a_missing_member_is_awaited].
 
 init_per_testcase(Case, Config) ->
     Context = quorate_ct:start(Case),
     Voters = lists:zip(["a", "b", "c"], quorate_ct:free_ports(3)),
-    Members = [quorate_ct:member(Context, Name, Voters, ["--snapshot-log-size", "1MiB"])
+    Members = [(quorate_ct:member(Context, Name, Voters, ["--snapshot-log-size", "1MiB"]))#{
+                   program => filename:join(quorate_ct:top(), "_build/c/plain/next/quorate")}
                || {Name, _} <- Voters],
     _ = [quorate_ct:start_member(Context, old(Member)) || Member <- Members],
     Started = [{context, Context}, {client, quorate_ct:node(Context, "client")},
                {members, Members} | Config],
-    ok = await(Started, Members, 4, false),
+    ok = await(Started, Members, ?LAST_VERSION, false),
     Started.
 
 end_per_testcase(_, Config) ->
@@ -40,7 +46,7 @@ the_only_new_member_leaves(Config) ->
     ?assertNotEqual(nomatch, string:find(Health, "version_held")),
     ok = restart(Config, [old(C), C], [B, C]),
     ?assertMatch({0, _, _}, cli(Config, C, ["cluster", "version", "--release"])),
-    await(Config, [B, C], ?NEWEST_VERSION, false).
+    await(Config, [B, C], ?NEXT_VERSION, false).
 
 released_while_the_holder_is_down(Config) ->
     Context = ?config(context, Config),
@@ -58,23 +64,36 @@ released_while_the_holder_is_down(Config) ->
     _ = quorate_ct:await_leader(?config(client, Config), [B, C]),
     ?assertMatch(#{held := false}, ask(Config, B, release_cluster_version)),
     _ = quorate_ct:start_member(Context, A),
-    await(Config, All, ?NEWEST_VERSION, false).
+    await(Config, All, ?NEXT_VERSION, false).
 
-an_old_member_holds(Config) ->
-    [#{node := Name, dir := Dir} = A, B, C] = All = ?config(members, Config),
+held_before_a_start(Config) ->
+    [#{dir := Dir} = A, B, C] = All = ?config(members, Config),
     ok = file:write_file(filename:join(Dir, "hold_version"), <<>>),
-    ok = restart(Config, [old(A), B, C], All),
-    ok = await(Config, All, 4, true),
-    ?assertEqual({error, {held_by, Name}}, ask(Config, B, release_cluster_version)),
-    ?assertMatch({0, _, _}, cli(Config, B, ["member", "remove", atom_to_list(Name)])),
-    ok = stays(Config, [B, C]),
-    ?assertMatch(#{held := false}, ask(Config, B, release_cluster_version)),
-    await(Config, [B, C], ?NEWEST_VERSION, false).
+    ok = restart(Config, All, All),
+    ok = stays(Config, All),
+    ok = restart(Config, [old(A), old(B), old(C), A, B, C], All),
+    ?assertMatch({0, _, _}, cli(Config, B, ["cluster", "version", "--release"])),
+    await(Config, All, ?NEXT_VERSION, false).
+
+%% Once the version has risen, the last release refuses the directory.
+a_missing_member_is_awaited(Config) ->
+    Context = ?config(context, Config),
+    [A, B, C] = All = ?config(members, Config),
+    ok = restart(Config, [A, B], All),
+    0 = quorate_ct:stop_member(Context, C, "TERM"),
+    ok = timer:sleep(?RAISE_MS),
+    ok = await(Config, [A, B], ?LAST_VERSION, false),
+    ?awaitMatch({match, _}, re:run(element(2, cli(Config, A, ["health"])), "version_waiting")),
+    _ = quorate_ct:start_member(Context, C),
+    ok = await(Config, All, ?NEXT_VERSION, false),
+    0 = quorate_ct:stop_member(Context, C, "TERM"),
+    {78, Log} = quorate_ct:failed_start(Context, old(C)),
+    quorate_ct:says(Log, "start_failed", ["versions up to 9"]).
 
 %% Internals
 
 old(Member) ->
-    Member#{program => upgrade_release:path("0.4", "priv/quorate")}.
+    Member#{program => upgrade_release:program()}.
 
 restart(Config, Members, All) ->
     lists:foreach(fun(Member) ->
@@ -93,7 +112,7 @@ take_snapshots(Config, [First | _] = Members) ->
 
 stays(Config, Members) ->
     ok = timer:sleep(?RAISE_MS),
-    await(Config, Members, 4, true).
+    await(Config, Members, ?LAST_VERSION, true).
 
 await(Config, Members, Version, IsHeld) ->
     true = quorate_ct:await({version, Version, IsHeld}, fun() ->

@@ -396,6 +396,7 @@ agent_messages_of_a_stranger(Config) ->
     Socket = connect(Config),
     Pid = ct_raw:pid(?RAW),
     Attach = #{pid => Pid, incarnation => <<1:128>>, clock => 1, running => [],
+               connects_manually => false,
                capacity => #{cpu => 1, memory => 1, sandboxes => 1}},
     Bodies = [#{}, [], {<<"x">>, 1, Pid}, {<<>>, 1, Pid}, {<<"x">>, -1, Pid}, Attach#{pid => x},
               Attach#{incarnation => <<1>>}, Attach#{clock => -1}, Attach#{capacity => []},

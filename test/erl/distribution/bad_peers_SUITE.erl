@@ -546,6 +546,7 @@ reasons_that_no_node_reads(Config) ->
     Own = raw_name(2),
     Socket = connect(Config, 2),
     Attach = #{pid => ct_raw:pid(Own), incarnation => <<7:128>>, clock => 0,
+               connects_manually => false,
                capacity => #{cpu => 4000, memory => 4000, sandboxes => 10}, running => []},
     ok = say(Socket, Own, attach, Attach, <<106>>),
     {quorate, 1, attached, _} = await_message(Socket, attached),

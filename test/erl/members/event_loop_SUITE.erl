@@ -111,7 +111,7 @@ attach_and_wait(Member, Runs) ->
     Running = [{id(N), N + 2, self()} || N <- lists:seq(0, Runs - 1)],
     Body = #{pid => self(), incarnation => ?INCARNATION, clock => Clock,
              capacity => #{cpu => 1000, memory => 1000, sandboxes => 0}, os => #{},
-             running => Running, provisional => [], serves => all},
+             running => Running, provisional => [], serves => all, connects_manually => false},
     {quorate, Member} ! {quorate, 1, attach, Body},
     receive
         {quorate, 1, attached, _} -> ordered(Member, Runs, [])

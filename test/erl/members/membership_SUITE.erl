@@ -216,13 +216,10 @@ five_become_three(Config) ->
     _ = quorate_ct:await_leader(Client, [A, B, C]),
     ?assertEqual([], lost(Client, [A, B, C], Acknowledged)).
 
-%% As long as members of an older program may be there, states keep their replicas, and
-%% these can't be removed. After that the states go first.
+%% The only replicas move before their member is removed.
 states_keep_a_member(Config) ->
     {Context, Client} = {?config(context, Config), ?config(client, Config)},
-    #{dir := Dir} = First = member(Config, "1", []),
-    ok = filelib:ensure_dir(filename:join(Dir, "x")),
-    ok = file:write_file(filename:join(Dir, "hold_version"), <<>>),
+    First = member(Config, "1", []),
     _ = quorate_ct:start_member(Context, First),
     _ = quorate_ct:await_leader(Client, [First]),
     Worker = quorate_ct:worker(Context, "keep_w", [First], #{}),
@@ -231,15 +228,6 @@ states_keep_a_member(Config) ->
     ?assertEqual({error, last_member}, remove(Config, First, First)),
     Second = joiner(Config, "2", [First]),
     {ok, _} = add(Config, First, Second),
-    %% Both sandboxes have their only replica there.
-    ?assertEqual({error, {holds_states, 2}}, remove(Config, Second, First)),
-    {78, <<>>, Text} = command(Config, First, ["member", "remove", atom_to_list(node_of(First))]),
-    ?assertMatch({_, _}, binary:match(Text, <<"could not be re-replicated">>)),
-    #{held := false} = quorate_ct:ask(Client, First, {quorum_manager, release_cluster_version}, []),
-    true = quorate_ct:await(raised, fun() ->
-        ?NEWEST_VERSION =:=
-            maps:get(cluster_version, quorate_ct:ask(Client, First, {quorate, status}, []))
-    end),
     {ok, Left} = remove(Config, Second, First),
     ?assertEqual([node_of(Second)], Left),
     _ = quorate_ct:await_leader(Client, [Second]),

@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% The version of a cluster: raised when all members are there that know it, held by
-%% whoever may want to go back, and written where an older program sees it first.
+%% The version of a cluster, which is written where an older program sees it first. The upgrade
+%% suites test its hold and its floor.
 -module(versions_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
@@ -12,9 +12,8 @@ suite() ->
     [{timetrap, {seconds, 60}}].
 
 all() ->
-    [raised_when_all_are_there, held_before_a_start, held_until_it_is_released,
-     directory_of_a_later_version, failed_for_good_is_tried_again, runs_where_its_code_is,
-     ensured_by_many].
+    [a_new_cluster_has_the_version, directory_of_a_later_version, failed_for_good_is_tried_again,
+     runs_where_its_code_is, ensured_by_many].
 
 init_per_suite(Config) ->
     Context = quorate_ct:start(versions),
@@ -23,13 +22,11 @@ init_per_suite(Config) ->
 end_per_suite(Config) ->
     quorate_ct:stop(?config(context, Config), ?config(priv_dir, Config)).
 
-%% Two of three have a quorum, but the third might be an older program.
-raised_when_all_are_there(Config) ->
+a_new_cluster_has_the_version(Config) ->
     {Context, Client} = {?config(context, Config), ?config(client, Config)},
     [A, B, C] = Members = quorate_ct:members(Context, ["a1", "a2", "a3"]),
-    _ = await_version(Client, A, ?NEWEST_VERSION),
+    _ = [await_version(Client, M, ?NEWEST_VERSION) || M <- Members],
     [?assertEqual(<<"quorate 3">>, first_line(M)) || M <- Members],
-    %% That needs only the links of the leader; the two followers may not have met yet.
     _ = quorate_ct:await_leader(Client, Members),
     true = quorate_ct:await(known, fun() ->
         #{known := ?NEWEST_VERSION, held := false, members := Known} = version(Client, B),
@@ -50,48 +47,6 @@ raised_when_all_are_there(Config) ->
     _ = [quorate_ct:start_member(Context, M) || M <- Members],
     _ = await_version(Client, A, ?NEWEST_VERSION),
     [ok = quorate_ct:kill_member(Context, M) || M <- Members].
-
-%% Whoever starts a newer program on the data of a lone member, and may want to go back.
-held_before_a_start(Config) ->
-    {Context, Client} = {?config(context, Config), ?config(client, Config)},
-    [Port] = quorate_ct:free_ports(1),
-    #{dir := Dir} = Member = quorate_ct:member(Context, "b1", [{"b1", Port}], []),
-    ok = filelib:ensure_dir(filename:join(Dir, "x")),
-    ok = file:write_file(filename:join(Dir, "hold_version"), <<>>),
-    Member = quorate_ct:start_member(Context, Member),
-    _ = quorate_ct:await_leader(Client, [Member]),
-    ?assertMatch(#{version := 1, held := true}, version(Client, Member)),
-    ?assertEqual(<<"quorate 2">>, first_line(Member)),
-    %% What is new is refused until then, and nothing else is.
-    {error, unsupported} = quorate_ct:ask(Client, Member, {quorate, retry_sandbox}, [<<"x">>]),
-    #{held := false} = quorate_ct:ask(Client, Member,
-                                      {quorum_manager, release_cluster_version}, []),
-    _ = await_version(Client, Member, ?NEWEST_VERSION),
-    {error, not_found} = quorate_ct:ask(Client, Member, {quorate, retry_sandbox}, [<<"x">>]),
-    ok = quorate_ct:kill_member(Context, Member).
-
-%% Held at one member, it stays for all, whoever leads, also after a restart.
-held_until_it_is_released(Config) ->
-    {Context, Client} = {?config(context, Config), ?config(client, Config)},
-    Ports = lists:zip(["c1", "c2", "c3"], quorate_ct:free_ports(3)),
-    [A, B, C] = [quorate_ct:member(Context, Name, Ports, []) || {Name, _} <- Ports],
-    _ = [quorate_ct:start_member(Context, M) || M <- [A, B]],
-    _ = quorate_ct:await_leader(Client, [A, B]),
-    {0, Table, _} = cluster_version(Config, B, ["--hold"]),
-    ?assertMatch({match, _}, re:run(Table, "held +yes")),
-    C = quorate_ct:start_member(Context, C),
-    _ = quorate_ct:await_leader(Client, [A, B, C]),
-    ok = quorate_ct:kill_member(Context, B),
-    B = quorate_ct:start_member(Context, B),
-    _ = quorate_ct:await_leader(Client, [A, B, C]),
-    receive after 1000 -> ok end,
-    [begin
-         ?assertMatch(#{version := 1}, version(Client, M)),
-         ?assertEqual(<<"quorate 2">>, first_line(M))
-     end || M <- [A, B, C]],
-    {0, _, _} = cluster_version(Config, B, ["--release"]),
-    _ = [await_version(Client, M, ?NEWEST_VERSION) || M <- [A, B, C]],
-    [ok = quorate_ct:kill_member(Context, M) || M <- [A, B, C]].
 
 directory_of_a_later_version(Config) ->
     {Context, Client} = {?config(context, Config), ?config(client, Config)},

@@ -105,6 +105,7 @@ attach_by_hand(Member, Clock) ->
     {quorate, Member} ! {quorate, 1, attach,
                          #{pid => self(), incarnation => <<7:128>>, clock => Clock,
                            running => [], names => [],
+                           connects_manually => false,
                            capacity => #{cpu => 1000, memory => 200000, sandboxes => 1}}},
     receive
         {quorate, 1, attached, #{clock := Clock}} ->

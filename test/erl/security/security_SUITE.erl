@@ -399,5 +399,6 @@ heard(Kind) ->
 
 attach(Pid, Incarnation, Running) ->
     #{pid => Pid, incarnation => Incarnation, clock => erlang:system_time(millisecond),
+      connects_manually => false,
       capacity => #{cpu => 1000, memory => 100, sandboxes => 10}, os => #{}, running => Running,
       names => []}.

@@ -336,8 +336,7 @@ static void import_all(void)
 
 static bool is_of_the_newest_version(const struct host *leader)
 {
-    return leader != NULL &&
-           leader->node->machine.version == COMMAND_VERSION_MAX;
+    return leader != NULL && node_is_at_floor(leader->node);
 }
 
 /* A restore needs an empty cluster, so callers come after its beginning. */

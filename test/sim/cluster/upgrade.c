@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0
  * A rolling upgrade with a held cluster version, as
- * docs/operations/upgrading.md describes it. An old member is today's code, but
- * tells the others that it knows only the previous version
- * (system/known_version.h). */
+ * docs/operations/upgrading.md describes it. Both releases are today's code,
+ * but a new member knows one more cluster version, which has no rules. */
 #include "node/membership/membership.h"
 #include "sim/cluster/oracle/oracle.h"
-#include "sim/cluster/system/known_version.h"
 
 #include <string.h>
+
+enum { NEXT_VERSION = COMMAND_VERSION_MAX + 1 };
 
 static enum { ALL_OLD, FIRST_NEW, HELD, RELEASED } stage;
 static const struct host *first;
@@ -18,14 +18,16 @@ static bool is_upgrading(void)
     return world.shape.upgrades && stage != RELEASED;
 }
 
-/* The oracle calls the product too, as a host without a disk. */
-uint32_t upgrade_known_version(void)
+/* Replaces the product's function. The oracle calls the product too, as a host
+ * without a disk. */
+uint32_t command_version_known(void)
 {
     const struct host *host = world.current;
 
-    return host->disk == NULL || is_new[host_index(host)]
-               ? COMMAND_VERSION_MAX
-               : COMMAND_VERSION_MAX - 1;
+    return world.shape.upgrades &&
+                   (host->disk == NULL || is_new[host_index(host)])
+               ? NEXT_VERSION
+               : COMMAND_VERSION_MAX;
 }
 
 void upgrade_start_member(const struct host *host)
@@ -36,14 +38,15 @@ void upgrade_start_member(const struct host *host)
 
 uint32_t upgrade_expected_version(void)
 {
-    return COMMAND_VERSION_MAX - is_upgrading();
+    return world.shape.upgrades && !is_upgrading() ? NEXT_VERSION
+                                                   : COMMAND_VERSION_MAX;
 }
 
 /* recovery.md: the survivor's log may lack later changes, such as the hold. */
 void upgrade_check_version(const struct node *node)
 {
     if (is_upgrading() && stage == HELD && !world.is_recovered &&
-        node->machine.version == COMMAND_VERSION_MAX) {
+        node->machine.version == NEXT_VERSION) {
         world_fail("hold ignored", "the version rises although it is held");
     }
 }
@@ -109,7 +112,7 @@ void upgrade_finish(void)
     leader = members_leader();
     if (world.shape.upgrades && first != NULL &&
         (leader == NULL || is_held() ||
-         leader->node->machine.version < COMMAND_VERSION_MAX)) {
+         leader->node->machine.version < NEXT_VERSION)) {
         (void)operator_ask(NULL, "quorum_manager:release_cluster_version",
                            "[]");
     }

@@ -83,7 +83,6 @@ void case_tombstone_of_a_predecessor(void)
 
 void case_an_item_is_deleted(void)
 {
-    raise_version();
     world.database_percent = 100;
     owner_create(0);
     owner_create(1);
@@ -151,7 +150,6 @@ static void hold_proposals(void)
 /* A further eviction must not hide the gap. */
 void case_all_entries_go_back(void)
 {
-    raise_version();
     given_older_copies(3);
     files_go_back(NULL, FILE_ENTRIES);
     /* The oracle takes the position from the log, which is under test here. */
@@ -171,19 +169,19 @@ void case_all_entries_go_back(void)
 void case_only_the_digest_shows_a_loss(void)
 {
     given_older_copies(3);
+    raise_version();
     files_go_back(NULL, FILE_ENTRIES);
     hold_proposals();
     await_condition(BUCKET_LOST);
-    raise_version();
 }
 
 /* No state is left that would make the cleanup compare the bucket. */
 void case_only_the_leader_looks(void)
 {
     given_older_copies(3);
+    raise_version();
     files_go_back(NULL, FILE_ENTRIES | FILE_STATES);
     await_condition(BUCKET_LOST);
-    raise_version();
 }
 
 /* The loss waits for that member until it is removed. Later it returns. */
@@ -191,7 +189,6 @@ void case_the_only_replica_is_away(void)
 {
     uint64_t away = 1;
 
-    raise_version();
     given_older_copies(1);
     while (!world.hosts[away - 1].states[1].has_version) {
         away++;
@@ -217,7 +214,6 @@ void case_a_holder_falls_behind_the_horizon(void)
 {
     struct host *host = &world.hosts[1];
 
-    raise_version();
     elect_among(1, 2, 3);
     world.database_percent = 0;
     world.rf = 3;
@@ -250,7 +246,6 @@ void case_an_item_is_deleted_after_the_pass(void)
 {
     enum { STALL_TICKS = 40 };
 
-    raise_version();
     world.database_percent = 100;
     evict_new(0);
     evict_new(1);
@@ -273,7 +268,6 @@ void case_a_deleted_item_returns_after_a_migration(void)
 {
     struct packet item;
 
-    raise_version();
     world.database_percent = 100;
     evict_new(0);
     item = world.primary.rows[0].item;
@@ -297,7 +291,6 @@ void case_a_deleted_item_returns_after_a_removal(void)
 {
     struct packet item;
 
-    raise_version();
     world.database_percent = 100;
     evict_new(0);
     item = world.primary.rows[0].item;
@@ -321,7 +314,6 @@ void case_a_late_tombstone_replaces_a_deleted_item(void)
 {
     struct packet tombstone;
 
-    raise_version();
     world.database_percent = 100;
     evict_new(0);
     load(0);
@@ -394,7 +386,6 @@ static void given_a_late_copy(void)
     struct host *late = &world.hosts[2];
     const struct entry_call *fetch = &late->node.states->holder.compare.call;
 
-    raise_version();
     elect_among(1, 2, 3);
     world.database_percent = 0;
     world.rf = 3;

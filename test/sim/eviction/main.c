@@ -265,7 +265,7 @@ static void run_with_faults(void)
     uint32_t repair_ticks = 8U << draw(4);
     uint32_t rates[FAULTS]; /* in 1,000 ticks */
     /* The oracle is less strict afterwards, so most seeds go without that. */
-    bool goes_back = world.seed % 3 == 0 && world.version >= COMMAND_VERSION_6;
+    bool goes_back = world.seed % 3 == 0;
     size_t copy_tick = draw(FAULTY_TICKS / 2);
     size_t back_tick = copy_tick + 1 + draw(FAULTY_TICKS / 3);
 
@@ -358,9 +358,6 @@ static void remove_root(void)
 static void run(uint64_t seed)
 {
     static const uint32_t database_percents[] = {0, 0, 40, 100};
-    static const uint32_t versions[] = {
-        COMMAND_VERSION_MAX, COMMAND_VERSION_MAX, COMMAND_VERSION_MAX,
-        COMMAND_VERSION_8, COMMAND_VERSION_5};
     static void (*const cases[])(void) = {
         case_entry_of_a_migrated_sandbox,
         case_tombstone_of_a_predecessor,
@@ -390,8 +387,12 @@ static void run(uint64_t seed)
     rng_init(&world.rng, seed);
     world.late_percent = is_case ? 0 : 1U << draw(5);
     world.database_percent = database_percents[seed % 4];
-    /* A case raises it when it wants to. */
-    world.version = is_case ? COMMAND_VERSION_5 : versions[seed % 5];
+    /* These two begin with the data of an old release. */
+    world.version =
+        is_case && (cases[seed] == case_only_the_digest_shows_a_loss ||
+                    cases[seed] == case_only_the_leader_looks)
+            ? COMMAND_VERSION_5
+            : COMMAND_VERSION_MAX;
     world.page_max = 1 + draw(IDS + 1);
     list_init(&world.events);
     command_machine_init(&world.committed.machine, 1, oracle_event, NULL);

@@ -22,7 +22,7 @@ struct fixture {
     char url[PATH_SIZE];
     char key_file[PATH_SIZE];
     bool has_key;
-    size_t part_size; /* 0: format 1 */
+    size_t part_size; /* 0: the default */
     struct repository repository;
     struct buf error;
 };
@@ -140,9 +140,8 @@ static int write_backup(struct fixture *f, bool is_full, int round)
     struct backup_summary base;
     int rv = is_full ? 0 : repository_choose(&f->repository, NULL, &base);
 
-    backup_writer_init(&writer, &f->repository,
-                       f->part_size > 0 ? OBJECT_FORMAT_2 : OBJECT_FORMAT_1);
-    writer.part_size = f->part_size;
+    backup_writer_init(&writer, &f->repository);
+    writer.part_size = f->part_size > 0 ? f->part_size : writer.part_size;
     rv = rv != 0 || is_full ? rv : backup_writer_follow(&writer, &base);
     rv = rv != 0 ? rv : add_all(&writer, round);
     writer.summary.epoch = 200;

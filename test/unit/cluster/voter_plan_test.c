@@ -307,7 +307,6 @@ static void a_leaver_that_is_back_rejoins(void **state)
 
     (void)state;
     given(&c, 3, 1, 0, 3);
-    c.input.keeps_spread = true;
     c.members[3].has_left = true;
     expect(&c, "make room 4 0: 1 2 3 /");
     c.members[3].is_named = true;

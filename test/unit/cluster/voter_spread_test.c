@@ -48,8 +48,7 @@ static void bootstrap(struct cluster *c, uint32_t voters)
         .settings = {.voters = voters, .replace_after_ms = 60, .well_ms = 10},
         .leader = 1,
         .is_complete = true,
-        .needs_copy = true,
-        .keeps_spread = true};
+        .needs_copy = true};
 }
 
 /* --- The oracle, which doesn't use consensus/spread.h --------------------- */

@@ -8,13 +8,21 @@
 
 #include <string.h>
 
-int puppet_set_up(void **state)
+int puppet_set_up_new(void **state)
 {
     int rv = fixture_three(state);
     struct fixture *f = *state;
 
     fixture_set(f, 0, "election_timeout_ms", "30000");
     fixture_start(f, 0);
+    return rv;
+}
+
+int puppet_set_up(void **state)
+{
+    int rv = puppet_set_up_new(state);
+
+    ((struct fixture *)*state)->node->machine.version = COMMAND_VERSION_FLOOR;
     return rv;
 }
 
@@ -30,8 +38,19 @@ struct descriptor puppet_descriptor(const struct fixture *f, const char *name)
     return descriptor;
 }
 
-void puppet_greet(struct remote *remote, const char *kind,
-                  const struct descriptor *descriptor)
+void puppet_tell_version(struct remote *remote,
+                         const struct version_message *message)
+{
+    struct buf content;
+
+    buf_init(&content, 64);
+    version_message_encode(&content, message);
+    remote_tell_bytes(remote, "quorate_member", "version", buf_bytes(&content));
+    buf_close(&content);
+}
+
+void puppet_show(struct remote *remote, const char *kind,
+                 const struct descriptor *descriptor)
 {
     struct buf text;
 
@@ -40,6 +59,18 @@ void puppet_greet(struct remote *remote, const char *kind,
     assert_ok(buf_error(&text));
     remote_tell_bytes(remote, "quorate_member", kind, buf_bytes(&text));
     buf_close(&text);
+}
+
+void puppet_greet(struct remote *remote, const char *kind,
+                  const struct descriptor *descriptor)
+{
+    const struct version_message message = {.word = VERSION_KNOWN,
+                                            .known = COMMAND_VERSION_MAX,
+                                            .cluster = COMMAND_VERSION_FIRST,
+                                            .floor = COMMAND_VERSION_FLOOR};
+
+    puppet_tell_version(remote, &message);
+    puppet_show(remote, kind, descriptor);
 }
 
 struct remote *puppet_join(struct fixture *f, size_t index, const char *name)

@@ -345,6 +345,7 @@ void worker_attach(struct remote *remote, const char *incarnation,
 {
     remote_tell(remote, "quorate", "attach",
                 "#{pid => @, incarnation => \"%s\", clock => %llu, "
+                "connects_manually => false, "
                 "capacity => #{cpu => 4000, memory => 4000}, running => %s%s}",
                 incarnation, (unsigned long long)clock, running, more);
 }

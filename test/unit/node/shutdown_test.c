@@ -144,7 +144,7 @@ static void start_fleet(struct fixture *f, size_t count)
         }
         fixture_start(f, i);
     }
-    await(f, f->node->machine.version >= COMMAND_VERSION_4 &&
+    await(f, node_is_at_floor(f->node) &&
                  members_up(&f->node->members) == count &&
                  members_expected(&f->node->members) == count &&
                  consensus_membership(f->node)->voter_count ==

@@ -38,7 +38,6 @@ static inline struct scene *scene_begin(void)
                                  .stored = &scene.log,
                                  .epoch = 60,
                                  .epoch_before_term = 50,
-                                 .knows_rule = true,
                                  .is_ready = true,
                                  .trusts_log = true,
                                  .has_quorum = true,

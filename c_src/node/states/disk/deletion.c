@@ -113,7 +113,7 @@ int states_forget(struct node *node, struct bytes key, uint64_t epoch,
     /* Since version 3 the promises for replica sets go too, whose numbers may
      * be above `epoch`. A new sandbox with this id may be created by the same
      * log entry, so `index` itself is spared. */
-    uint64_t last = node->machine.version >= COMMAND_VERSION_3 ? index - 1 : 0;
+    uint64_t last = mode_numbers_replica_sets(&node->machine) ? index - 1 : 0;
 
     return states_delete(node, key, DELETION_REMOVED, u64_max(last, epoch));
 }

@@ -44,7 +44,7 @@ void full_tick(struct node *node)
     uint64_t leader = consensus_leader(node);
 
     if (node->now_ms < node->states->full_said_ms || leader == 0 ||
-        node->machine.version < COMMAND_VERSION_3 || !has_no_room(node)) {
+        !has_no_room(node)) {
         return;
     }
     node->states->full_said_ms = node->now_ms + SAY_MS;

@@ -51,9 +51,7 @@ uint64_t entry_lowest_epoch(const struct node *node)
     if (evicted == NULL) {
         return 0;
     }
-    return node->machine.version < COMMAND_VERSION_6
-               ? evicted->holders.number
-               : u64_max(evicted->holders.number, evicted->doubted);
+    return u64_max(evicted->holders.number, evicted->doubted);
 }
 
 /* --- Answering ------------------------------------------------------------ */
@@ -73,8 +71,8 @@ static bool may_answer(const struct node *node,
          i++) {
         moved = u64_max(moved, evicted->sets[i].number);
     }
-    return node->is_ready && node->machine.version >= COMMAND_VERSION_5 &&
-           !membership_is_outdated(node) && request->epoch >= moved;
+    return node->is_ready && !membership_is_outdated(node) &&
+           request->epoch >= moved;
 }
 
 /* Until this member has applied a state's eviction, it may still take a write

@@ -250,7 +250,7 @@ static bool must_search(const struct node *node,
 {
     const struct evicted *evicted = node->machine.registry.evicted;
 
-    if (node->machine.version < COMMAND_VERSION_6) {
+    if (!node_is_at_floor(node)) {
         return false;
     }
     if (cleanup->searched < evicted->kept.cleared &&

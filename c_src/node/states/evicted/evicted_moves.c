@@ -136,8 +136,8 @@ bool evicted_moves_take_survivors(const struct node *node,
 {
     struct command next = {0};
 
-    if (set->id == 0 || node->machine.version < COMMAND_VERSION_6 ||
-        !survivors_suffice(node, set->replicas, set->count) || set->is_lost) {
+    if (set->id == 0 || !survivors_suffice(node, set->replicas, set->count) ||
+        set->is_lost) {
         return false;
     }
     (void)choose(node, set, false, &next);

@@ -385,7 +385,7 @@ void catch_up_tick(struct node *node)
 {
     struct catch_up *up = &node->states->catch_up;
 
-    if (node->machine.version < COMMAND_VERSION_3 || node->states->db == NULL) {
+    if (node->states->db == NULL) {
         return;
     }
     if (up->had_failed_disk && !member_disk_has_failed(node->self)) {

@@ -24,8 +24,7 @@ bool damaged_tell(struct node *node, struct bytes id)
     const struct member *leader =
         members_by_id(&node->members, consensus_leader(node));
 
-    if (leader == NULL || !leader->is_up ||
-        node->machine.version < COMMAND_VERSION_3) {
+    if (leader == NULL || !leader->is_up) {
         return false;
     }
     if (leader == node->self) {

@@ -28,19 +28,12 @@ static struct peer_lag *peer_of(const struct node *node, uint64_t id)
     return spare;
 }
 
-/* Older members neither catch up nor know the message. */
-static bool catches_up(const struct node *node, const struct member *member)
-{
-    return member->is_up && node->machine.version >= COMMAND_VERSION_3 &&
-           versions_known(node, member) >= COMMAND_VERSION_4;
-}
-
 struct states_lag states_lag(const struct node *node,
                              const struct member *member)
 {
     const struct peer_lag *peer;
 
-    if (member == NULL || !catches_up(node, member)) {
+    if (member == NULL || !member->is_up) {
         return (struct states_lag){0};
     }
     if (member == node->self) {
@@ -70,7 +63,7 @@ void lags_tell(struct node *node)
     buf_init(&report, REPORT_SIZE);
     for (uint32_t i = 0; i < node->members.count; i++) {
         const struct member *member = members_at(&node->members, i);
-        struct peer_lag *peer = member != node->self && catches_up(node, member)
+        struct peer_lag *peer = member != node->self && member->is_up
                                     ? take_peer(node, member->id)
                                     : NULL;
 

@@ -29,7 +29,6 @@ enum {
 static bool may_lead(const struct node *node)
 {
     return consensus_is_leader(node) && consensus_is_caught_up(node) &&
-           node->machine.version >= COMMAND_VERSION_3 &&
            !membership_is_joint(consensus_membership(node));
 }
 

@@ -90,7 +90,7 @@ static bool is_misdirected(const struct node *node,
 {
     struct replica_set replica_set;
 
-    return node->machine.version >= COMMAND_VERSION_5 && !request->is_move &&
+    return !request->is_move &&
            request->stamp.replica_set != STATE_REPLICA_SET_ANY &&
            registry_find_replica_set(&node->machine.registry, request->id,
                                      &replica_set) &&
@@ -134,8 +134,7 @@ int replica_submit(struct node *node, uint64_t from, struct bytes head,
 {
     struct state_db_log log = {.epoch = last_epoch(node),
                                .is_read_only = node->is_dir_missing,
-                               .may_place =
-                                   node->machine.version >= COMMAND_VERSION_3};
+                               .may_place = true};
     struct state_message request;
 
     if (state_message_decode_pieces(head, value, &request) == 0) {

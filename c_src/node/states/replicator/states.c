@@ -377,10 +377,10 @@ void states_write(struct node *node, struct request *request,
 static void states_replicate(struct node *node, struct request *request)
 {
     /* An empty value is a deleted state; no term is empty. */
-    struct state_request write = {
-        .is_brief = node->machine.version >= COMMAND_VERSION_3,
-        .value = request->api.type == API_DELETE_STATE ? bytes_of(NULL, 0)
-                                                       : request->api.state};
+    struct state_request write = {.is_brief = true,
+                                  .value = request->api.type == API_DELETE_STATE
+                                               ? bytes_of(NULL, 0)
+                                               : request->api.state};
 
     states_write(node, request, &write);
 }

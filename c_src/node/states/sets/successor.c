@@ -70,10 +70,7 @@ struct spread_set standbys_chosen(const struct node *node)
     if (best == NULL) {
         return chosen;
     }
-    /* Members of earlier versions know of only one standby with a copy. */
-    if (node->machine.version >= COMMAND_VERSION_7) {
-        chosen = membership_successors(node);
-    }
+    chosen = membership_successors(node);
     if ((chosen.count == 0 || best->is_next_voter ||
          ((best->flags & MEMBER_HAS_COPY) != 0 &&
           !has_any_copy(node, &chosen))) &&

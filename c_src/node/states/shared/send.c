@@ -70,8 +70,7 @@ void states_to_member(struct node *node, const struct state_send *send)
     if (link == NULL) {
         return;
     }
-    if (link->version.known >= COMMAND_VERSION_5 && send->value.size == 0 &&
-        send->message.size < BATCH_FULL_SIZE) {
+    if (send->value.size == 0 && send->message.size < BATCH_FULL_SIZE) {
         send_batched(node, link, send->message);
         return;
     }

@@ -80,10 +80,8 @@ static bool is_source(const struct node *node, uint64_t id)
 
 static void announce_failure(struct node *node)
 {
-    if (node->machine.version >= COMMAND_VERSION_7) {
-        membership_set_flags(node, MEMBER_HAS_COPY | MEMBER_CANNOT_COPY,
-                             MEMBER_CANNOT_COPY);
-    }
+    membership_set_flags(node, MEMBER_HAS_COPY | MEMBER_CANNOT_COPY,
+                         MEMBER_CANNOT_COPY);
 }
 
 /* A round that was too slow, or has met a temporary error (`is_passing`), is
@@ -250,8 +248,7 @@ void standby_tick(struct node *node)
     struct standby *standby = &node->states->standby;
     int evicted_rv = node->states->holder.round.last.rv;
 
-    if (!node->is_ready || node->machine.version < COMMAND_VERSION_5 ||
-        !membership_has_standbys(node)) {
+    if (!node->is_ready || !membership_has_standbys(node)) {
         return;
     }
     if (node->states->succession.to == node->self->id) {

@@ -79,8 +79,7 @@ static bool is_better(const struct node *node, uint64_t from,
     if (member_copy_rank(member) != member_copy_rank(best)) {
         return member_copy_rank(member) > member_copy_rank(best);
     }
-    if (member_copy_rank(member) > 0 &&
-        node->machine.version >= COMMAND_VERSION_7) {
+    if (member_copy_rank(member) > 0) {
         uint32_t own = intrusion_of(node, from, member->id);
         uint32_t other = intrusion_of(node, from, best->id);
 
@@ -124,8 +123,7 @@ static struct standby_succession find_succession(const struct node *node)
     struct standby_succession found = {
         .from = open->from, .to = open->to, .number = open->number};
 
-    if (node->machine.version < COMMAND_VERSION_5 ||
-        member_leaves(members_by_id(&node->members, open->cancelled))) {
+    if (member_leaves(members_by_id(&node->members, open->cancelled))) {
         return found;
     }
     for (uint32_t i = 0; found.to == 0 && i < now->learner_count; i++) {

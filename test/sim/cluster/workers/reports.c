@@ -175,10 +175,6 @@ static void put_machine(struct term_map *map, const struct agent *agent)
 
 void say_attach(struct agent *agent, unsigned member)
 {
-    static const char *const features[] = {
-        "limited_leases", "surveys",      "chains",
-        "config",         "holds_timers", "periodic_timers",
-        "durable_trees",  "job_options",  "job_states"};
     struct term_map map;
     struct buf body;
 
@@ -192,9 +188,7 @@ void say_attach(struct agent *agent, unsigned member)
     pair_u64(&map, "cluster", agent->lease.cluster);
     pair_atom(&map, "serves", serves(agent));
     put_machine(&map, agent);
-    for (size_t i = 0; i < sizeof(features) / sizeof(features[0]); i++) {
-        pair_bool(&map, features[i], true);
-    }
+    pair_bool(&map, "connects_manually", false);
     if (world.shape.deploys != 0) {
         put_release(&map, agent);
     }

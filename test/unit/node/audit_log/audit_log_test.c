@@ -57,7 +57,7 @@ static struct remote *given_admin(struct fixture *f)
 {
     fixture_set(f, 0, "role", "web*@*=client");
     fixture_start(f, 0);
-    await(f, f->node->machine.version >= COMMAND_VERSION_4);
+    await(f, node_is_at_floor(f->node));
     return fixture_connect(f, 0, "admin@127.0.0.1", 0);
 }
 
@@ -137,7 +137,7 @@ static void records_name_what_changes_but_no_value(void **state)
 /* So a function that is added later needs nothing else. */
 static void every_row_with_the_right_is_recorded(void **state)
 {
-#define ROW(type, since, module, function, arity, route, right, ...) \
+#define ROW(type, module, function, arity, route, right, ...) \
     {function, arity, RIGHT_##right},
     static const struct {
         const char *function;

@@ -212,8 +212,9 @@ static void a_member_that_does_not_lead_takes_no_calls(void **state)
 {
     struct stage *s = *state;
 
-    remote_tell(s->leader, "quorate_member", "forward",
-                "{77, 1000, {5, 0, 0, false}, quorate, stop_sandbox, [\"a\"]}");
+    remote_tell(
+        s->leader, "quorate_member", "forward",
+        "{77, 1000, {5, 0, 0, false, 1}, quorate, stop_sandbox, [\"a\"]}");
     await(s->f, remote_heard(s->leader, "not_taken") != NULL);
     assert_string_equal(remote_heard(s->leader, "not_taken"), "{77,false}");
     assert_int_equal(count_requests(s), 0);
@@ -223,8 +224,9 @@ static void a_malformed_call_cuts_the_member_off(void **state)
 {
     struct stage *s = *state;
 
-    remote_tell(s->leader, "quorate_member", "forward",
-                "{77, 1000, {5, 0, 1, false}, quorate, stop_sandbox, [\"a\"]}");
+    remote_tell(
+        s->leader, "quorate_member", "forward",
+        "{77, 1000, {5, 0, 1, false, 1}, quorate, stop_sandbox, [\"a\"]}");
     await(s->f, s->leader->peer == NULL);
     assert_int_equal(s->f->node->counters.refused_frames, 1);
 }
@@ -319,7 +321,7 @@ static void a_restarted_member_catches_up_for_a_new_function(void **state)
     for (size_t i = 0; i < FIXTURE_MEMBERS; i++) {
         fixture_start(f, i);
     }
-    await(f, f->node->machine.version >= 4);
+    await(f, node_is_at_floor(f->node));
     fixture_stop(f, 0);
     f->members[1].stands_still = f->members[2].stands_still = true;
     fixture_set(f, 0, "election_timeout_ms", "30000");
@@ -330,26 +332,6 @@ static void a_restarted_member_catches_up_for_a_new_function(void **state)
                  remote_answer(caller, number) != NULL);
     assert_int_equal(f->node->machine.version, 1);
     f->members[1].stands_still = f->members[2].stands_still = false;
-    assert_string_equal(fixture_await_answer(f, caller, number),
-                        "{error,not_found}");
-}
-
-/* An application may call as soon as its member is ready. */
-static void a_new_cluster_raises_its_version_for_a_new_function(void **state)
-{
-    struct fixture *f = *state;
-    struct remote *caller;
-    uint32_t number;
-
-    fixture_start(f, 0);
-    f->node->membership->versions.is_raising = true; /* so it doesn't yet */
-    await(f, f->node->is_ready && consensus_is_leader(f->node));
-    f->node->consensus->leader_since_ms += 60000; /* it stays new */
-    caller = fixture_connect(f, 0, "c@127.0.0.1", 0);
-    number = remote_ask(caller, "quorate", "retry_sandbox", "[\"a\"]");
-    await(f, !list_is_empty(&f->node->calls->waiting_leader) ||
-                 remote_answer(caller, number) != NULL);
-    f->node->membership->versions.is_raising = false;
     assert_string_equal(fixture_await_answer(f, caller, number),
                         "{error,not_found}");
 }
@@ -374,12 +356,14 @@ static void a_repeated_call_waits_for_the_leaders_version(void **state)
     await(f, follower->machine.version == COMMAND_VERSION_MAX &&
                  follower->calls->own_session.index != 0);
     leader->membership->versions.is_raising = true;
-    leader->machine.version = COMMAND_VERSION_7;
+    leader->machine.version = COMMAND_VERSION_FIRST;
 
     caller = fixture_connect(f, 0, "c@127.0.0.1", at);
     number =
         remote_ask(caller, "state_replicator", "replicate_state", "[\"a\", 1]");
-    await(f, follower->counters.forwarded > 0);
+    /* The first attempt is lost with its leader. */
+    await(f, !list_is_empty(&leader->calls->waiting_leader));
+    request_drop(leader, requests_find(leader, leader->calls->request_number));
     routes_member_lost(follower, leader->self->id);
     await(f, !list_is_empty(&leader->calls->waiting_leader) ||
                  remote_answer(caller, number) != NULL);
@@ -531,9 +515,6 @@ int main(void)
                                         fixture_idle, fixture_close),
         cmocka_unit_test_setup_teardown(
             a_restarted_member_catches_up_for_a_new_function, fixture_three,
-            fixture_close),
-        cmocka_unit_test_setup_teardown(
-            a_new_cluster_raises_its_version_for_a_new_function, fixture_idle,
             fixture_close),
         cmocka_unit_test_setup_teardown(
             a_new_leader_applies_its_log_before_a_call, fixture_three,

@@ -86,7 +86,7 @@ static void proposals_are_told_in_their_order(void **state)
     }
 }
 
-static void what_a_version_lacks_is_not_proposed(void **state)
+static void nothing_is_proposed_below_the_floor(void **state)
 {
     struct fixture *f = *state;
     const struct command command = {.type = COMMAND_RETRY,
@@ -94,8 +94,7 @@ static void what_a_version_lacks_is_not_proposed(void **state)
     uint32_t version = f->node->machine.version;
 
     f->node->machine.version = COMMAND_VERSION_FIRST;
-    assert_err(consensus_propose(f->node, &command, done, NULL),
-               ERR_UNSUPPORTED);
+    assert_err(consensus_propose(f->node, &command, done, NULL), ERR_BUSY);
     f->node->machine.version = version;
     fixture_pass(f, SOON_MS);
     assert_int_equal(told.count, 0);
@@ -428,7 +427,7 @@ int main(void)
     cmocka_unit_test_setup_teardown(name, set_up, fixture_close)
     const struct CMUnitTest tests[] = {
         TEST(proposals_are_told_in_their_order, begin_alone),
-        TEST(what_a_version_lacks_is_not_proposed, begin_alone),
+        TEST(nothing_is_proposed_below_the_floor, begin_alone),
         TEST(the_end_of_the_member_is_told, begin_alone),
         TEST(what_was_gathered_is_lost_with_the_lead, begin_three),
         TEST(a_waiting_batch_ends_with_its_term, begin_three),

@@ -28,7 +28,7 @@ static unsigned long long given_evicted(struct fixture *f, size_t members,
         fixture_start(f, i);
     }
     fixture_keep_leases(f);
-    await(f, f->node->machine.version >= COMMAND_VERSION_5);
+    await(f, node_is_at_floor(f->node));
     worker = fixture_connect(f, 0, "w@127.0.0.1", 0);
     worker_attach(worker, WORKER_RUN, 1000, "[]", ", chains => true");
     await(f, remote_heard(worker, "attached") != NULL);

@@ -126,14 +126,9 @@ static void a_former_newcomer_is_asked_for_its_directory(void **state)
 
 static void tell_version(struct remote *remote, uint32_t known)
 {
-    const struct version_message message = {
-        .word = VERSION_KNOWN, .known = known, .cluster = 1};
-    struct buf content;
-
-    buf_init(&content, 64);
-    version_message_encode(&content, &message);
-    remote_tell_bytes(remote, "quorate_member", "version", buf_bytes(&content));
-    buf_close(&content);
+    puppet_tell_version(remote, &(struct version_message){.word = VERSION_KNOWN,
+                                                          .known = known,
+                                                          .cluster = known});
 }
 
 /* An older program does not know the word, and gets one that it does. */
@@ -141,15 +136,8 @@ static void a_directory_of_yesterday_is_let_in_no_more(void **state)
 {
     struct fixture *f = *state;
     const struct descriptor old = puppet_descriptor(f, SECOND);
-    struct remote *remote;
-
     member_of(f, SECOND)->instance = members_void_instance(old.instance);
-    assert_string_equal(greet(f, SECOND, &old), "\"lost_disk\"");
-    remote = fixture_connect(f, 0, SECOND, 0);
-    tell_version(remote, 2);
-    puppet_greet(remote, "hello", &old);
-    await(f, remote_heard(remote, "refused") != NULL);
-    assert_string_equal(remote_heard(remote, "refused"), "\"outdated\"");
+    assert_string_equal(greet(f, SECOND, &old), "\"outdated\"");
 }
 
 /* The log may have what it does not know. One that says nothing of versions is
@@ -160,18 +148,16 @@ static void who_may_know_the_version_has_time_to_say_so(void **state)
     const struct descriptor second = puppet_descriptor(f, SECOND);
     struct remote *remote;
 
-    f->node->membership->descriptor.version = COMMAND_VERSION_2;
-    f->node->membership->versions.ready_term = UINT64_MAX;
     remote = fixture_connect(f, 0, SECOND, 0);
-    puppet_greet(remote, "hello", &second);
+    puppet_show(remote, "hello", &second);
     await(f, remote_heard(remote, "welcome") != NULL);
     assert_false(member_of(f, SECOND)->is_up);
-    tell_version(remote, COMMAND_VERSION_2);
-    puppet_greet(remote, "welcome", &second);
+    tell_version(remote, COMMAND_VERSION_MAX);
+    puppet_show(remote, "welcome", &second);
     await(f, member_of(f, SECOND)->is_up);
 
     remote = fixture_connect(f, 0, SECOND, 0);
-    puppet_greet(remote, "hello", &second);
+    puppet_show(remote, "hello", &second);
     await(f, remote_heard(remote, "welcome") != NULL);
     f->node->now_ms += SILENT_MS - 100;
     versions_tick(f->node);
@@ -183,6 +169,22 @@ static void who_may_know_the_version_has_time_to_say_so(void **state)
     await(f, remote_heard(remote, "refused") != NULL);
     assert_string_equal(remote_heard(remote, "refused"), "\"too_old\"");
     assert_int_equal(remote_count(remote, "refused"), 1);
+}
+
+static void a_member_before_the_floor_is_refused(void **state)
+{
+    struct fixture *f = *state;
+    const struct descriptor second = puppet_descriptor(f, SECOND);
+    struct remote *remote = fixture_connect(f, 0, SECOND, 0);
+
+    tell_version(remote, COMMAND_VERSION_FLOOR - 1);
+    puppet_show(remote, "hello", &second);
+    await(f, remote_heard(remote, "welcome") != NULL);
+    assert_string_equal(remote_heard(remote, "refused"), "\"too_old\"");
+    assert_false(member_of(f, SECOND)->is_up);
+    /* It may go back to that release. */
+    assert_int_equal(f->node->membership->descriptor.version,
+                     COMMAND_VERSION_FIRST);
 }
 
 static void a_greeting_is_of_who_sends_it(void **state)
@@ -317,6 +319,7 @@ int main(void)
         TEST(a_former_newcomer_is_asked_for_its_directory),
         TEST(a_directory_of_yesterday_is_let_in_no_more),
         TEST(who_may_know_the_version_has_time_to_say_so),
+        TEST(a_member_before_the_floor_is_refused),
         TEST(a_greeting_is_of_who_sends_it),
         TEST(who_was_there_knows_better),
         TEST(who_was_removed_lets_its_workers_go),

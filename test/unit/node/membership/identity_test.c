@@ -105,7 +105,7 @@ static void a_later_version_needs_a_later_program(void **state)
     expect_refusal(f, ERR_UNSUPPORTED, "start the program that the other");
 }
 
-static void the_version_stays_while_it_is_held(void **state)
+static void a_new_directory_is_held_at_the_floor(void **state)
 {
     struct fixture *f = *state;
     struct remote *admin;
@@ -118,11 +118,11 @@ static void the_version_stays_while_it_is_held(void **state)
     fixture_start(f, 0);
     await(f, f->node->is_ready);
     fixture_pass(f, SOON_MS);
-    assert_int_equal(f->node->machine.version, COMMAND_VERSION_FIRST);
+    assert_int_equal(f->node->machine.version, COMMAND_VERSION_FLOOR);
+    assert_true(version_hold_is_on(f->node));
     admin = fixture_connect(f, 0, "admin@127.0.0.1", 0);
     assert_has(ask(f, admin, "quorum_manager", "release_cluster_version", "[]"),
                "held=>false");
-    await(f, f->node->machine.version == COMMAND_VERSION_MAX);
     assert_string_equal(
         ask(f, admin, "quorum_manager", "hold_cluster_version", "[]"),
         "{error,already_raised}");
@@ -137,7 +137,7 @@ int main(void)
         TEST(its_first_voters_stay_the_same, fixture_three),
         TEST(half_a_directory_is_none, fixture_idle),
         TEST(a_later_version_needs_a_later_program, fixture_idle),
-        TEST(the_version_stays_while_it_is_held, fixture_idle),
+        TEST(a_new_directory_is_held_at_the_floor, fixture_idle),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -5,6 +5,7 @@
 #include "cluster/version_message.h"
 #include "etf/reader.h"
 #include "node/consensus/consensus.h"
+#include "node/membership/floor.h"
 #include "node/membership/internal.h"
 #include "unit/node/puppet.h"
 
@@ -14,16 +15,6 @@
 #define SECOND "q2@127.0.0.1"
 
 enum { SOON_MS = 60 };
-
-static void say(struct remote *remote, const struct version_message *message)
-{
-    struct buf content;
-
-    buf_init(&content, 64);
-    version_message_encode(&content, message);
-    remote_tell_bytes(remote, "quorate_member", "version", buf_bytes(&content));
-    buf_close(&content);
-}
 
 /* The words of that kind that it got; the last one. */
 static uint32_t heard(const struct remote *remote, enum version_word word,
@@ -70,6 +61,7 @@ static struct version_message prepare(uint64_t term)
                                     .known = COMMAND_VERSION_MAX,
                                     .cluster = COMMAND_VERSION_FIRST,
                                     .target = COMMAND_VERSION_MAX,
+                                    .floor = COMMAND_VERSION_FLOOR,
                                     .term = term};
 }
 
@@ -80,12 +72,13 @@ static void it_is_ready_when_its_directory_is(void **state)
     struct version_message message = prepare(4);
 
     puppet_lead(f, leader, 5);
-    say(leader, &message); /* of a leader that is none any more */
+    puppet_tell_version(leader,
+                        &message); /* of a leader that is none any more */
     fixture_pass(f, SOON_MS);
     assert_int_equal(heard(leader, VERSION_READY, &message), 0);
     assert_int_equal(saved_version(f), COMMAND_VERSION_FIRST);
     message = prepare(5);
-    say(leader, &message);
+    puppet_tell_version(leader, &message);
     await(f, heard(leader, VERSION_READY, &message) == 1);
     assert_int_equal(message.target, COMMAND_VERSION_MAX);
     assert_int_equal(message.term, 5);
@@ -102,39 +95,17 @@ static void a_leader_that_is_lost_raises_nothing(void **state)
 
     puppet_lead(f, leader, 5);
     puppet_commit(f, leader, 5);
-    say(leader, &message);
+    puppet_tell_version(leader, &message);
     await(f, heard(leader, VERSION_READY, &message) == 1);
     message = (struct version_message){.word = VERSION_KNOWN,
                                        .known = COMMAND_VERSION_MAX,
                                        .cluster = COMMAND_VERSION_FIRST};
-    say(leader, &message);
+    puppet_tell_version(leader, &message);
     puppet_lead(f, leader, 6);
     fixture_pass(f, SOON_MS);
     assert_int_equal(saved_version(f), COMMAND_VERSION_MAX);
     puppet_commit(f, leader, 6);
     await(f, saved_version(f) == COMMAND_VERSION_FIRST);
-}
-
-static void who_holds_it_does_not_get_ready(void **state)
-{
-    struct fixture *f = *state;
-    struct remote *leader = puppet_join(f, 0, SECOND);
-    struct remote *admin = fixture_connect(f, 1, "admin@127.0.0.1", 0);
-    struct version_message message = prepare(5);
-
-    puppet_lead(f, leader, 5);
-    assert_has(ask(f, admin, "quorum_manager", "hold_cluster_version", "[]"),
-               "held=>true");
-    await(f, heard(leader, VERSION_KNOWN, &message) > 0 && message.is_held);
-    message = prepare(5);
-    say(leader, &message);
-    fixture_pass(f, SOON_MS);
-    assert_int_equal(heard(leader, VERSION_READY, &message), 0);
-    assert_int_equal(saved_version(f), COMMAND_VERSION_FIRST);
-    (void)ask(f, admin, "quorum_manager", "release_cluster_version", "[]");
-    message = prepare(5);
-    say(leader, &message);
-    await(f, heard(leader, VERSION_READY, &message) == 1);
 }
 
 /* A member that catches up applies a hold and its release in quick succession.
@@ -148,10 +119,11 @@ static void a_hold_between_two_ticks_is_taken_back(void **state)
     struct version_message message = {0};
     uint32_t before;
 
+    f->node->membership->descriptor.version = COMMAND_VERSION_FLOOR;
     fixture_pass(f, SOON_MS);
     before = heard(leader, VERSION_KNOWN, &message);
     hold->has_file = true;
-    versions_after_welcome(f->node, link);
+    versions_tell(f->node, link);
     hold->has_file = false;
     await(f, heard(leader, VERSION_KNOWN, &message) == before + 2);
     assert_false(message.is_held);
@@ -170,8 +142,8 @@ static struct remote *greet_from(struct fixture *f, uint64_t cluster)
     struct descriptor descriptor = puppet_descriptor(f, SECOND);
 
     descriptor.cluster = cluster;
-    say(peer, &newest);
-    puppet_greet(peer, "hello", &descriptor);
+    puppet_tell_version(peer, &newest);
+    puppet_show(peer, "hello", &descriptor);
     fixture_pass(f, SOON_MS);
     return peer;
 }
@@ -188,45 +160,76 @@ static void a_member_ignores_the_version_of_another_cluster(void **state)
 {
     struct fixture *f = *state;
 
-    say(greet_from(f, f->node->membership->descriptor.cluster + 1), &newest);
+    puppet_tell_version(
+        greet_from(f, f->node->membership->descriptor.cluster + 1), &newest);
     fixture_pass(f, SOON_MS);
     assert_int_equal(saved_version(f), COMMAND_VERSION_FIRST);
 }
 
-static void only_its_own_cluster_is_told_the_version(void **state)
+/* --- Members of 0.13 ------------------------------------------------------ */
+
+static void meet_previous(struct fixture *f, size_t index, const char *name,
+                          uint32_t version)
+{
+    struct remote *peer = fixture_connect(f, index, name, 0);
+    const struct descriptor descriptor = puppet_descriptor(f, name);
+
+    puppet_tell_version(
+        peer, &(struct version_message){.word = VERSION_KNOWN,
+                                        .known = COMMAND_VERSION_FLOOR,
+                                        .cluster = version});
+    puppet_show(peer, "hello", &descriptor);
+    await(f, remote_heard(peer, "welcome") != NULL);
+}
+
+static void lose_patience(struct fixture *f)
+{
+    floor_tick(f->node);
+    f->node->now_ms += 60000;
+    floor_tick(f->node);
+}
+
+static void a_cluster_below_the_floor_ends_the_member(void **state)
 {
     struct fixture *f = *state;
-    const struct descriptor own = puppet_descriptor(f, SECOND);
-    struct version_message message = {0};
-    struct remote *peer;
 
-    f->node->machine.version = COMMAND_VERSION_MAX;
-    versions_follow(f->node);
-    peer = greet_from(f, own.cluster + 1);
-    await(f, heard(peer, VERSION_KNOWN, &message) > 0);
-    assert_int_equal(message.cluster, COMMAND_VERSION_FIRST);
-    puppet_greet(peer, "welcome", &own);
-    await(f, heard(peer, VERSION_KNOWN, &message) > 0 &&
-                 message.cluster == COMMAND_VERSION_MAX);
+    meet_previous(f, 0, SECOND, COMMAND_VERSION_FLOOR - 1);
+    assert_int_equal(members_up(&f->node->members), 1);
+    lose_patience(f);
+    assert_int_equal(f->node->exit_code, 78);
+    assert_int_equal(saved_version(f), COMMAND_VERSION_FIRST);
+}
+
+static void a_peer_that_has_applied_nothing_is_awaited(void **state)
+{
+    struct fixture *f = *state;
+
+    meet_previous(f, 0, SECOND, COMMAND_VERSION_FIRST);
+    lose_patience(f);
+    assert_int_equal(f->node->exit_code, 0);
+}
+
+static void the_last_missing_member_joins(void **state)
+{
+    struct fixture *f = *state;
+
+    meet_previous(f, 0, SECOND, COMMAND_VERSION_FLOOR - 1);
+    meet_previous(f, 1, "q3@127.0.0.1", COMMAND_VERSION_FLOOR - 1);
+    assert_int_equal(members_up(&f->node->members), 2);
 }
 
 /* --- The leader ----------------------------------------------------------- */
 
-static void all_members_must_know_it(void **state)
+static void a_majority_reaches_the_floor(void **state)
 {
     struct fixture *f = *state;
-    struct node *leader;
 
     fixture_start(f, 0);
     fixture_start(f, 1);
-    leader = fixture_leader(f);
-    fixture_pass(f, SOON_MS);
-    assert_int_equal(leader->machine.version, COMMAND_VERSION_FIRST);
+    await(f, node_is_at_floor(f->node) && node_is_at_floor(f->members[1].node));
+    assert_int_equal(saved_version(f), COMMAND_VERSION_FLOOR);
     fixture_start(f, 2);
-    for (size_t i = 0; i < FIXTURE_MEMBERS; i++) {
-        await(f, f->members[i].node->machine.version == COMMAND_VERSION_MAX);
-    }
-    assert_int_equal(saved_version(f), COMMAND_VERSION_MAX);
+    await(f, node_is_at_floor(f->members[2].node));
 }
 
 static void a_call_waits_for_a_slow_raise(void **state)
@@ -239,11 +242,11 @@ static void a_call_waits_for_a_slow_raise(void **state)
         fixture_start(f, i);
         f->members[i].node->membership->versions.is_raising = true;
     }
-    (void)fixture_leader(f);
+    await(f, consensus_leader(f->node) != 0);
     admin = fixture_connect(f, 0, "admin@127.0.0.1", 0);
-    await(f, versions_expect(f->node, COMMAND_VERSION_MAX));
+    assert_has(ask(f, admin, "quorate", "status", "[]"), "cluster_version=>1");
     call = remote_ask(admin, "backup_manager", "import_policies", "[#{}]");
-    fixture_pass(f, 1200);
+    fixture_pass(f, SOON_MS);
     assert_null(remote_answer(admin, call));
     for (size_t i = 0; i < FIXTURE_MEMBERS; i++) {
         f->members[i].node->membership->versions.is_raising = false;
@@ -256,14 +259,16 @@ int main(void)
 #define TEST(name, set_up) \
     cmocka_unit_test_setup_teardown(name, set_up, fixture_close)
     const struct CMUnitTest tests[] = {
-        TEST(it_is_ready_when_its_directory_is, puppet_set_up),
-        TEST(a_leader_that_is_lost_raises_nothing, puppet_set_up),
-        TEST(who_holds_it_does_not_get_ready, puppet_set_up),
-        TEST(a_hold_between_two_ticks_is_taken_back, puppet_set_up),
-        TEST(a_member_learns_the_version_of_its_cluster, puppet_set_up),
-        TEST(a_member_ignores_the_version_of_another_cluster, puppet_set_up),
-        TEST(only_its_own_cluster_is_told_the_version, puppet_set_up),
-        TEST(all_members_must_know_it, fixture_three),
+        TEST(it_is_ready_when_its_directory_is, puppet_set_up_new),
+        TEST(a_leader_that_is_lost_raises_nothing, puppet_set_up_new),
+        TEST(a_hold_between_two_ticks_is_taken_back, puppet_set_up_new),
+        TEST(a_member_learns_the_version_of_its_cluster, puppet_set_up_new),
+        TEST(a_member_ignores_the_version_of_another_cluster,
+             puppet_set_up_new),
+        TEST(a_cluster_below_the_floor_ends_the_member, puppet_set_up_new),
+        TEST(a_peer_that_has_applied_nothing_is_awaited, puppet_set_up_new),
+        TEST(the_last_missing_member_joins, puppet_set_up_new),
+        TEST(a_majority_reaches_the_floor, fixture_three),
         TEST(a_call_waits_for_a_slow_raise, fixture_three),
     };
 

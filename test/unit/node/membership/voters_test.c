@@ -110,7 +110,7 @@ static void a_person_goes_first(void **state)
 
     start(f, 0);
     change = &f->node->membership->change;
-    await(f, f->node->machine.version >= COMMAND_VERSION_3);
+    await(f, node_is_at_floor(f->node));
     newcomer_waits(f);
     await(f, change->phase == MEMBER_CHANGE_LINKING);
     assert_int_equal(change->kind, MEMBER_CHANGE_TAKE_IN);
@@ -133,7 +133,7 @@ static void one_that_cannot_be_reached_is_put_off(void **state)
 
     start(f, 0);
     change = &f->node->membership->change;
-    await(f, f->node->machine.version >= COMMAND_VERSION_3);
+    await(f, node_is_at_floor(f->node));
     newcomer_waits(f);
     await(f, change->phase == MEMBER_CHANGE_LINKING);
     change->due_ms = f->node->now_ms;
@@ -150,7 +150,7 @@ static void nobody_is_taken_in_unasked(void **state)
     struct fixture *f = *state;
 
     fixture_start(f, 0);
-    await(f, f->node->machine.version >= COMMAND_VERSION_3);
+    await(f, node_is_at_floor(f->node));
     newcomer_waits(f);
     fixture_pass(f, 600);
     assert_int_equal(f->node->membership->change.phase, MEMBER_CHANGE_IDLE);

@@ -20,7 +20,7 @@ static unsigned long long given_falling_asleep(struct fixture *f,
 {
     unsigned long long epoch;
 
-    await(f, f->node->machine.version >= COMMAND_VERSION_3);
+    await(f, node_is_at_floor(f->node));
     *ret_worker = fixture_worker(f, 0, NAME, "[]");
     epoch = number_of(worker_create(f, *ret_worker, "a", SLEEPING), "epoch");
     assert_string_equal(ask(f, *ret_worker, "quorate", "sleep", "[\"a\"]"),

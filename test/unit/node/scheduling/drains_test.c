@@ -25,7 +25,7 @@ static struct sandbox *sandbox_of(const struct fixture *f, const char *id)
 static void given_two(struct fixture *f, const char *id, struct remote **ret_a,
                       struct remote **ret_b)
 {
-    await(f, f->node->machine.version >= COMMAND_VERSION_3);
+    await(f, node_is_at_floor(f->node));
     *ret_a = fixture_worker(f, 0, "a@127.0.0.1", "[]");
     (void)worker_create(f, *ret_a, id, "#{}");
     *ret_b = fixture_worker(f, 1, "b@127.0.0.1", "[]");
@@ -108,7 +108,7 @@ static void a_drain_finds_a_worker_with_the_same_lease(void **state)
     struct remote *a = fixture_connect(f, 0, "a@127.0.0.1", 0);
     struct remote *b = fixture_connect(f, 1, "b@127.0.0.1", 0);
 
-    await(f, f->node->machine.version >= COMMAND_VERSION_3);
+    await(f, node_is_at_floor(f->node));
     worker_attach(a, WORKER_RUN, 1000, "[]", "");
     worker_attach(b, WORKER_RUN, 1000, "[]", "");
     await(f, remote_heard(a, "attached") != NULL &&
@@ -131,7 +131,7 @@ static void a_drain_moves_a_few_at_a_time(void **state)
     struct remote *b;
     uint32_t number;
 
-    await(f, f->node->machine.version >= COMMAND_VERSION_3);
+    await(f, node_is_at_floor(f->node));
     a = fixture_worker(f, 0, "a@127.0.0.1", "[]");
     for (size_t i = 0; i < SOME; i++) {
         (void)worker_create(f, a, ids[i],
@@ -161,7 +161,7 @@ static struct remote *given_some(struct fixture *f)
 {
     struct remote *a;
 
-    await(f, f->node->machine.version >= COMMAND_VERSION_3);
+    await(f, node_is_at_floor(f->node));
     a = fixture_worker(f, 0, "a@127.0.0.1", "[]");
     for (size_t i = 0; i < SOME; i++) {
         (void)worker_create(f, a, ids[i], "#{}");

@@ -25,7 +25,7 @@ static struct remote *given_uneven(struct fixture *f)
     struct remote *a;
 
     fixture_keep_leases(f);
-    await(f, f->node->machine.version >= COMMAND_VERSION_3);
+    await(f, node_is_at_floor(f->node));
     a = fixture_worker(f, 0, A, "[]");
     assert_string_equal(ask(f, a, "load_rebalancer", "pause", "[600000]"),
                         "ok");

@@ -20,7 +20,7 @@ static void given_workers(struct fixture *f, struct remote *workers[WORKERS])
                                          "#{zone => y, disk => ssd}"};
 
     fixture_keep_leases(f);
-    await(f, f->node->machine.version >= COMMAND_VERSION_3);
+    await(f, node_is_at_floor(f->node));
     for (size_t i = 0; i < WORKERS; i++) {
         workers[i] = fixture_worker(f, i, names[i], "[]");
         assert_string_equal(ask(f, workers[i], "quorate", "label_worker",
@@ -465,7 +465,7 @@ static void a_server_wakes_beside_its_caller(void **state)
     size_t owner = 0;
 
     given_workers(f, workers);
-    await(f, f->node->machine.version >= COMMAND_VERSION_5);
+    await(f, node_is_at_floor(f->node));
     assert_int_equal(place_server(f, workers[owner], 1, "#{checkpoint => #{}}"),
                      'a');
     for (int i = 0; i < 10; i++) {

@@ -45,7 +45,7 @@ static int start_with_tls(void **state)
     fixture_set(f, 0, "tls_optional", "true");
     fixture_keep_leases(f);
     fixture_start(f, 0);
-    await(f, f->node->machine.version >= COMMAND_VERSION_4);
+    await(f, node_is_at_floor(f->node));
     return rv;
 }
 

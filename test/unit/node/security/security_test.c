@@ -18,7 +18,7 @@ static bool is_revoked(const struct node *node, const char *text)
 
 static struct remote *connect_caller(struct fixture *f)
 {
-    await(f, f->node->machine.version >= COMMAND_VERSION_4);
+    await(f, node_is_at_floor(f->node));
     return fixture_connect(f, 0, "caller@127.0.0.1", 0);
 }
 
@@ -99,7 +99,7 @@ static void a_frozen_member_does_not_delay_a_revocation(void **state)
     for (size_t i = 0; i < FIXTURE_MEMBERS; i++) {
         fixture_start(f, i);
     }
-    await(f, fixture_leader(f)->machine.version >= COMMAND_VERSION_4);
+    await(f, node_is_at_floor(fixture_leader(f)));
     while (f->members[leader].node != fixture_leader(f)) {
         leader++;
     }

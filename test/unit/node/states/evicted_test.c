@@ -20,7 +20,7 @@ static struct node *given_evicted(struct fixture *f)
         fixture_set(f, i, "sleeping_max", "0");
         fixture_start(f, i);
     }
-    await(f, f->node->machine.version >= COMMAND_VERSION_5);
+    await(f, node_is_at_floor(f->node));
     worker = fixture_worker(f, 0, "w@127.0.0.1", "[]");
     epoch = number_of(
         worker_create(f, worker, "a", "#{rf => 1, checkpoint => #{}}"),
@@ -187,8 +187,7 @@ static struct entry_round *given_new_member(struct fixture *f, uint64_t horizon)
     for (size_t i = 0; i < FIXTURE_MEMBERS; i++) {
         fixture_start(f, i);
     }
-    await(f, f->node->is_ready &&
-                 f->node->machine.version >= COMMAND_VERSION_5 &&
+    await(f, f->node->is_ready && node_is_at_floor(f->node) &&
                  links_member(f->node, f->members[1].node->self->id) != NULL &&
                  links_member(f->node, f->members[2].node->self->id) != NULL);
     round = &f->node->states->holder.round;

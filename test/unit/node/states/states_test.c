@@ -111,7 +111,7 @@ static struct remote *chain_worker(struct fixture *f)
     struct remote *worker = fixture_connect(f, 0, "w@127.0.0.1", 0);
 
     fixture_keep_leases(f);
-    await(f, f->node->machine.version >= COMMAND_VERSION_4);
+    await(f, node_is_at_floor(f->node));
     worker_attach(worker, WORKER_RUN, 1000, "[]", ", chains => true");
     await(f, remote_heard(worker, "attached") != NULL);
     return worker;
@@ -341,7 +341,7 @@ static void each_member_reads_a_stored_value_itself(void **state)
     for (size_t i = 0; i < FIXTURE_MEMBERS; i++) {
         fixture_start(f, i);
     }
-    await(f, f->node->machine.version >= COMMAND_VERSION_4);
+    await(f, node_is_at_floor(f->node));
     (void)fixture_leader(f);
     worker = fixture_worker(f, 0, "w@127.0.0.1", "[]");
     assert_has(fixture_await_answer(f, worker,
@@ -375,7 +375,7 @@ static void a_stale_replica_is_a_finding_until_it_is_repaired(void **state)
     for (size_t i = 0; i < FIXTURE_MEMBERS; i++) {
         fixture_start(f, i);
     }
-    await(f, f->node->machine.version >= COMMAND_VERSION_4);
+    await(f, node_is_at_floor(f->node));
     fixture_stop(f, 2);
     (void)fixture_leader(f);
     worker = fixture_worker(f, 0, "w@127.0.0.1", "[]");

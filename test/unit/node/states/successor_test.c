@@ -40,7 +40,6 @@ static void the_last_copy_stays_until_a_better_standby_has_one(void **state)
     struct member *better;
 
     node = *f->node;
-    node.machine.version = COMMAND_VERSION_7;
     members_init(&node.members);
     *now = (struct membership){.voter_count = 3, .learner_count = 2};
     now->voters[0] = add(&node, "a@h", "a")->id;

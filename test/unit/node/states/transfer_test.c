@@ -93,7 +93,7 @@ static uint64_t given_sandbox(struct fixture *f, const char *options)
     for (size_t i = 0; i < FIXTURE_MEMBERS; i++) {
         fixture_start(f, i);
     }
-    await(f, f->node->machine.version >= COMMAND_VERSION_5);
+    await(f, node_is_at_floor(f->node));
     epoch =
         number_of(worker_create(f, fixture_worker(f, 0, "w@127.0.0.1", "[]"),
                                 "a", options),

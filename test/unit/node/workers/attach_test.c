@@ -128,7 +128,6 @@ static void a_renewal_is_of_its_run(void **state)
 static bool is_told(struct fixture *f, struct remote *worker, const char *text)
 {
     remote_forget(worker);
-    f->node->workers->old_worker_due_ms = 0;
     remote_tell(worker, "quorate", "keepalive",
                 "#{incarnation => \"%s\", clock => %llu}", WORKER_RUN,
                 (unsigned long long)worker_of(f)->renewed_clock + 1);
@@ -136,24 +135,33 @@ static bool is_told(struct fixture *f, struct remote *worker, const char *text)
     return strstr(remote_heard(worker, "renewed"), text) != NULL;
 }
 
-static void outboxes_need_a_grown_cluster_of_new_workers(void **state)
+static void outboxes_need_a_grown_cluster(void **state)
 {
     struct fixture *f = *state;
     struct remote *worker = fixture_connect(f, 0, NAME, 0);
 
     fixture_keep_leases(f);
-    await(f, f->node->machine.version >= COMMAND_VERSION_7);
-    worker_attach(worker, WORKER_RUN, 1000, "[]",
-                  ", chains => true, periodic_timers => true, "
-                  "job_options => true, job_states => true");
+    await(f, node_is_at_floor(f->node));
+    worker_attach(worker, WORKER_RUN, 1000, "[]", "");
     await(f, remote_heard(worker, "attached") != NULL);
     assert_false(is_told(f, worker, "outboxes=>true"));
     f->node->machine.outgoing.has_grown = true;
     assert_true(is_told(f, worker, "outboxes=>true"));
     assert_true(is_told(f, worker, "long_chains=>true"));
-    (void)fixture_worker(f, 1, "old@127.0.0.1", "[]");
-    assert_false(is_told(f, worker, "long_chains=>true"));
-    assert_false(is_told(f, worker, "outboxes=>true"));
+}
+
+static void a_worker_before_0_13_is_refused(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *worker = fixture_connect(f, 0, NAME, 0);
+
+    remote_tell(worker, "quorate", "attach",
+                "#{pid => @, incarnation => \"%s\", clock => 1, running => [], "
+                "durable_trees => true}",
+                WORKER_RUN);
+    await(f, remote_heard(worker, "refused") != NULL);
+    assert_string_equal(remote_heard(worker, "refused"), "too_old");
+    assert_int_equal(f->node->machine.registry.workers.count, 0);
 }
 
 /* The answer to the first attach has crossed the second attach. */
@@ -279,7 +287,8 @@ int main(void)
         TEST(its_link_is_kept_for_the_holder),
         TEST(after_a_recovery_nobody_attaches_yet),
         TEST(a_renewal_is_of_its_run),
-        TEST(outboxes_need_a_grown_cluster_of_new_workers),
+        TEST(a_worker_before_0_13_is_refused),
+        TEST(outboxes_need_a_grown_cluster),
         TEST(a_keepalive_does_not_cancel_an_attach),
         TEST(who_has_left_is_forgotten),
         cmocka_unit_test_setup_teardown(an_attach_outlasts_the_leader,

@@ -39,7 +39,7 @@ static struct remote *given_sleeper(struct fixture *f)
     struct remote *worker;
 
     fixture_keep_leases(f);
-    await(f, f->node->machine.version >= COMMAND_VERSION_6);
+    await(f, node_is_at_floor(f->node));
     worker = fixture_worker(f, 0, NAME, "[]");
     (void)worker_create(f, worker, "a", "#{checkpoint => #{}}");
     assert_has(save(f, worker, "saved"), "{ok,");
@@ -194,24 +194,6 @@ static void a_refused_seal_is_followed_by_the_owners(void **state)
     assert_int_equal(read_promise(f), find(f)->epoch);
 }
 
-/* `quorate verify` of an earlier release takes its epoch for a violation. */
-static void an_older_cluster_seals_after_the_grant(void **state)
-{
-    struct fixture *f = *state;
-    uint32_t version;
-
-    (void)given_sleeper(f);
-    version = f->node->machine.version;
-    propose(f, COMMAND_WAKE);
-    propose(f, COMMAND_PLACE);
-    (void)consensus_settle(f->node);
-    f->node->machine.version = COMMAND_VERSION_5;
-    early_seals_turn(f->node);
-    f->node->machine.version = version;
-    assert_int_equal(f->node->workers->early_count, 0);
-    append_and_seal(f);
-}
-
 int main(void)
 {
 #define TEST(name) \
@@ -221,7 +203,6 @@ int main(void)
         TEST(a_seal_without_a_grant_fences_no_owner),
         TEST(a_move_before_the_grant_needs_another_seal),
         TEST(a_refused_seal_is_followed_by_the_owners),
-        TEST(an_older_cluster_seals_after_the_grant),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

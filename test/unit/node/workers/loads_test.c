@@ -152,7 +152,7 @@ static void an_old_report_makes_a_worker_the_last_choice(void **state)
     struct remote *a = fixture_worker(f, 0, A, "[]");
     struct remote *b = fixture_worker(f, 1, B, "[]");
 
-    await(f, f->node->machine.version >= COMMAND_VERSION_3);
+    await(f, node_is_at_floor(f->node));
     report(f, a, "#{cpu => 5, memory => 5}");
     report(f, b, "#{cpu => 60, memory => 60}");
     assert_chosen(f, a, A);
