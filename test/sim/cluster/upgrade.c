@@ -18,9 +18,9 @@ static bool is_upgrading(void)
     return world.shape.upgrades && stage != RELEASED;
 }
 
-/* Replaces the product's function. The oracle calls the product too, as a host
+/* The oracle calls the product too, as a host
  * without a disk. */
-uint32_t command_version_known(void)
+uint32_t upgrade_known_version(void)
 {
     const struct host *host = world.current;
 

@@ -225,6 +225,7 @@ void recovery_lose_majority(void);
 void recovery_check_files(void);
 
 void upgrade_start_member(const struct host *host);
+uint32_t upgrade_known_version(void); /* of the current member */
 uint32_t upgrade_expected_version(void);
 void upgrade_check_version(const struct node *node);
 void upgrade_hold(struct host *host);

@@ -137,6 +137,11 @@ size_t process_descriptor_count(void)
     type __wrap_##name(__VA_ARGS__); \
     type __wrap_##name(__VA_ARGS__)
 
+uint32_t command_version_known(void)
+{
+    return upgrade_known_version();
+}
+
 /* Answers contain them, and a seed must not depend on the build. */
 const char version_release[] = "0.13.0";
 const char version_commit[] = "simulated";
