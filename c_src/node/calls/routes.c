@@ -345,13 +345,21 @@ void request_retry_read(struct node *node, struct request *request)
     }
 }
 
-/* Returns whether a call only asks the member about itself. */
-static bool is_about_itself(const struct api_request *api)
+/* Returns whether a call needs the cluster's log. The others concern the member
+ * itself: its status, its links, or the cluster that it is to join. */
+static bool needs_log(const struct api_request *api)
 {
-    return api->type == API_STATUS ||
-           (api->function->route == API_LOCAL && api->id.size == 0 &&
-            api->type != API_SANDBOXES && api->type != API_LOCKS &&
-            api->type != API_REPLICA_SETS && api->type != API_MERGE_COPIES);
+    static const bool listed[API_TYPES] = {
+        [API_SANDBOXES] = true,     [API_LOCKS] = true,
+        [API_REPLICA_SETS] = true,  [API_ASK_ABOUT_JOBS] = true,
+        [API_CHANGE_JOBS] = true,   [API_BACKUP_EXPORT] = true,
+        [API_BACKUP_STORED] = true, [API_MERGE_COPIES] = true,
+        [API_MERGE_SUSPEND] = true, [API_MERGE_DEPART] = true,
+        [API_MERGE_REMAIN] = true,  [API_MERGE_STAY] = true};
+    enum api_route route = api->function->route;
+
+    return listed[api->type] || api->id.size > 0 || route == API_LEADER ||
+           (route == API_READ && api->type != API_STATUS);
 }
 
 /* Returns true if a member that isn't ready has answered from memory, or lets
@@ -380,7 +388,7 @@ void request_start(struct node *node, struct request *request)
         return;
     }
     /* After a start or a join, the floor may be among the entries to come. */
-    if (!node_is_at_floor(node) && !is_about_itself(&request->api)) {
+    if (!node_is_at_floor(node) && needs_log(&request->api)) {
         park(node, request);
         return;
     }
