@@ -121,6 +121,14 @@ commands(Config) ->
          ?assertEqual({[good, bad], Timers}, on(W, fun() -> ct_history:items_and_timers(2) end))
      end || Timers <- [[], [{t, first}]]],
     [ok = on(W, fun() -> quorate:stop_sandbox(ct_outbox:id(Key)) end) || Key <- [1, 2]],
+    %% Early releases didn't mark the versions that change only a server's outbox.
+    _ = create(W, <<"unmarked">>, #{history => true}),
+    on(W, fun() ->
+        [write(<<"unmarked">>, {quorate_server, 1, #{vsn => 1, state => State, outbox => Outbox}})
+         || {State, Outbox} <- [{good, 1}, {bad, 2}, {bad, 3}, {bad, 4}]],
+        ?assertMatch({ok, {_, 1, #{state := good}}, _}, quorate:state_at(<<"unmarked">>, previous))
+    end),
+    0 = Says(["show", "unmarked", "previous"], "good"),
     ?assertNotEqual(0, Says(["revert", "cli", "yesterday"], "give a version")),
     ?assertNotEqual(0, Says(["revert", "cli"], "previous")).
 

@@ -20,7 +20,8 @@ suite() -> [{timetrap, {seconds, 120}}].
 all() -> [{group, local}, {group, member}].
 
 groups() ->
-    [{local, [], [values_are_listed, values_are_bounded, a_forgotten_step_keeps_its_key,
+    [{local, [], [values_are_listed, values_are_bounded, a_printed_error_is_hidden,
+                  a_forgotten_step_keeps_its_key,
                   a_saved_error_is_named, a_rescued_error_is_not_named,
                   a_forgotten_wait_needs_a_new_signal, only_a_forgotten_wait_gets_a_new_deadline,
                   only_given_options_change, a_changed_limit_frees_its_permit,
@@ -117,6 +118,15 @@ values_are_bounded(Config) -> on(Config, fun() ->
     [#{value_count := 901, values := [_ | _]} | _] = Rows =
         quorate_job_rows:jobs(lists:duplicate(100, Job), true),
     ?assert(erlang:external_size(Rows) < 1 bsl 20)
+end).
+
+%% 0.7.0 has stored a large error in this form.
+a_printed_error_is_hidden(Config) -> on(Config, fun() ->
+    Printed = <<"#{'__struct__' => client,api_key => secret}">>,
+    act(1, [], [{job, j, {erlang, exit, [printed]}, ?KEEP}]),
+    Job = (await_status(1, failed))#{error := Printed},
+    ?assertEqual(nomatch,
+                 binary:match(term_to_binary(quorate_job_rows:jobs([Job], true)), <<"secret">>))
 end).
 
 %% Correcting

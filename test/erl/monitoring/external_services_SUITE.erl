@@ -17,7 +17,7 @@ all() ->
     [bucket_in_the_host_name, endpoint_with_a_path, services_section, comments_after_keys,
      unknown_profile,
      busy_bucket, versioned_bucket, credential_process, failing_credential_process, web_identity,
-     key_of_the_previous_release, collector_with_certificates, resource_attributes,
+     an_untrimmed_key, collector_with_certificates, resource_attributes,
      partial_success, slack_asks_for_a_pause, bare_durations, printed_times].
 
 init_per_suite(Config) ->
@@ -171,21 +171,15 @@ web_identity(Config) ->
     ok = file:delete(File),
     says(Config, Env, create(Config), {78, "cannot read the web identity token"}).
 
-key_of_the_previous_release(Config) ->
-    Context = ?config(context, Config),
-    Previous = upgrade_release:path("0.4", "priv/quorate"),
-    Voters = lists:zip(["old"], quorate_ct:free_ports(1)),
-    Old = (quorate_ct:member(Context, "old", Voters, []))#{program => Previous},
-    true = ct_backup:await_version(?config(client, Config),
-                                   [quorate_ct:start_member(Context, Old)]),
+%% 0.4 has written this backup, with the exact bytes of a key file that had Windows line ends.
+an_untrimmed_key(Config) ->
+    Archive = filename:join(quorate_ct:top(), "test/compat/samples/untrimmed_key.tgz"),
+    ok = erl_tar:extract(Archive, [compressed, {cwd, ?config(home, Config)}]),
     Dir = filename:join(?config(home, Config), "backups"),
     Args = fun(Command, End) ->
         Key = write(Config, "key", [lists:duplicate(64, $a), End, "b==", End]),
         ["backup", Command, Dir, "--key-file", Key]
     end,
-    {0, _, _} = quorate_ct:run(Context, Previous, Args("create", "\r\n"),
-                               #{env => ct_backup:target(Context, Old)}),
-    ok = quorate_ct:kill_member(Context, Old),
     [?assertMatch({0, _, _}, run(Config, [], Args("verify", End))) || End <- ["\r\n", "\n"]],
     says(Config, [], Args("list", "c\n"), {78, "wrong key"}),
     ok = file:delete(filename:join(Dir, "repository")),
