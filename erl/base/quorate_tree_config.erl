@@ -1,8 +1,8 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc The settings `tree_rules' and `tree_accepts'. The rules for the children of all trees are
-%% deployed with the code. Only here can a rule be `{from_init, Fields}', because 0.9.0 can't read
-%% such a stored rule.
+%% deployed with the code. Only here can a rule be `{from_init, Fields}', because stored
+%% specifications have no such rule.
 -module(quorate_tree_config).
 
 -export([check/1, is_valid/0, rules/0]).

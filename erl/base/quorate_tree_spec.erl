@@ -4,14 +4,11 @@
 %% ```
 %% #{start => {quorate_tree, start_link, [{Module, Function, Args}, TreeOptions]}}'''
 %% with those of `restart', `shutdown' and `type' that the user's specification has. Members store
-%% no option `tree'. A worker of 0.8.0 lacks `quorate_tree', so it never starts the user's code
-%% without its state. For callers without this library, c_src/registry/tree_spec.c does the same.
+%% no option `tree'. For callers without this library, c_src/registry/tree_spec.c does the same.
 %%
-%% A worker of 0.9.0 refuses options that it doesn't know, but ignores a rule that fits no child. So
-%% each later option is stored in `children', as `{'$quorate_option', Key, Value} => keep'.
-%%
-%% `durable' must not be ignored, so it is stored as `adopt => {durable, Adopts}'. Earlier workers
-%% refuse that value, and earlier members keep it when they change the specification.
+%% A worker refuses options that it doesn't know, but ignores a rule that fits no child. So the
+%% options since 0.10.0 are stored in `children', as `{'$quorate_option', Key, Value} => keep'.
+%% `durable' must not be ignored, so it is stored as `adopt => {durable, Adopts}'.
 -module(quorate_tree_spec).
 
 -export([options/1, user_options/1, with_user_options/2, check_checkpoint/1]).

@@ -5,7 +5,7 @@
 %% releases exchange these, so they must not change.
 %%
 %% A durable tree saves a request unless the caller has asked for `save => false'. Such a request
-%% travels as a call to the child `{?TAG, unsaved}', which a wrapper of an earlier release refuses.
+%% travels as a call to the child `{?TAG, unsaved}'.
 -module(quorate_tree_client).
 
 -export([call/4, request/3, request/4, reset/3, describe/2]).

@@ -31,8 +31,7 @@ defmodule Quorate.Security do
     * `:http_without_token` (warning) - a member serves HTTP without a token.
     * `:alternate_cookie` (warning) - a [rotation](rotation.md) is not finished.
     * `:unused_authority` (warning) - a node trusts a CA that has signed no member or worker.
-    * `:unchecked` (warning) - a node didn't answer, runs an earlier release, or has TLS files
-      that only OTP can read.
+    * `:unchecked` (warning) - a node didn't answer, or has TLS files that only OTP can read.
     * `:stale_links` (info) - open links use credentials that would now be refused.
 
   ## Examples

@@ -73,8 +73,7 @@ with_id(#call{meta = #{await := true}} = Call, Now) ->
 with_id(Call, _) ->
     Call.
 
-%% Servers of all releases keep an id beyond the time that comes with it. So a later time is all
-%% that an earlier release needs to honour `keep_for'.
+%% A server keeps an id beyond the time that comes with it, so `keep_for' only needs a later time.
 keep_longer({ok, #call{meta = #{keep_for := Ms, id := {Id, Issued}} = Meta} = Call}, _) ->
     {ok, Call#call{meta = Meta#{id := {Id, Issued + Ms}}}};
 keep_longer({ok, #call{meta = #{keep_for := _}}} = Result, Pairs) ->

@@ -11,8 +11,8 @@
 %% A horizon in the future refuses all new ids, so ids expire by the `steady' time of quorate_clock.
 %%
 %% The id of a call with `keep_for' is `long': its time is that much later. Nothing else marks it in
-%% the stored value, so earlier releases keep it as long, and answer its repetitions. Long ids have
-%% limits of their own, so that they can't block other calls for days.
+%% the stored value. Long ids have limits of their own, so that they can't block other calls for
+%% days.
 %%
 %% The id of a call with `await' has a `hold': its time is raised, so that it outlasts the caller's
 %% timeout. It is long while the call is pending. An answered id counts as its own kind again, and

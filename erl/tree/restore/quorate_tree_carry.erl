@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc Applies the setting `tree_carry => state', which gives trees the behavior of 0.9.0. Such a
+%% @doc Applies the setting `tree_carry => state', by which trees keep only their states. Such a
 %% tree gets the options `carry => state' and `repeats_enter', which are never stored.
 %%
 %% A tree that was saved with timers or outside pids may rely on them, so it is exempt. Its origin

@@ -67,7 +67,7 @@ function_modules(Packed) ->
     [Module || {function, Code} <- maps:values(names_in(Packed)), {Module, _} <- Code,
                Module =/= rand].
 
-%% @doc Returns the format that a term needs. 0.9.0 would not restore its timers and monitors.
+%% @doc Returns the format that a term needs. Format 1 restores no timers or monitors.
 -spec format(quorate_tree_value:packed()) -> 1 | 2.
 format(Packed) ->
     Names = maps:values(names_in(Packed)),

@@ -227,7 +227,7 @@ failing_timer([{Path, Module, stopped} | _]) ->
 failing_timer([]) ->
     <<>>.
 
-%% Format 2 marks the trees that `sleep_after' has always left awake, since 0.9.0 can't carry them.
+%% Format 2 marks the trees that `sleep_after' has always left awake.
 wake(Procs, #{durable := true} = Options) ->
     At = case quorate_tree_spec:wakes_for_timers(Options) of
              true -> wake(Procs, #{wake_for_timers => true});

@@ -5,7 +5,7 @@
 %% timer of the new `init', its reference cancels it, and any release can restore it.
 %%
 %% The key `retries' of the entry counts its failures, until the process no longer has a timer with
-%% that message and deadline. Earlier releases ignore that key.
+%% that message and deadline.
 -module(quorate_tree_retries).
 
 -export([key/3, is_timer/2, is_postponed/2, postpone/3, keep/2, failing/2]).

@@ -9,9 +9,9 @@
 %%
 %% Optional keys are `origin' and `is_asleep' (quorate_tree_origin), `finished'
 %% (quorate_tree_ending), and `crashes'
-%% (quorate_tree_crashes). The format is 1, which 0.9.0 opens, unless some entry needs format 2: its
+%% (quorate_tree_crashes). The format is 1, unless some entry needs format 2: its
 %% state has outside pids, or references of timers or monitors, or has left a timeout of `init'.
-%% With `carry => state' it is always 1, because a restore then does no more than 0.9.0 does.
+%% With `carry => state' it is always 1.
 %% A durable tree has format 3, with the items of quorate_tree_durable_read and the history of
 %% quorate_tree_init_waits. Its key `work' reports the owed replies, and tasks that no server owns.
 %%

@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc The timers, monitors and mail in the entry of a process. Each is packed separately, so one
-%% that can't be carried is left out without failing a save or a start. 0.9.0 ignores these keys:
+%% that can't be carried is left out without failing a save or a start. The keys are:
 %%
 %% ```
 %%   at          the Unix time in ms of the snapshot in which the entry last changed. Without it

@@ -8,7 +8,7 @@
 %% that write. A start that finds the key runs nothing, and exits as the root did.
 %%
 %% The key goes wherever the state goes, so only a revert or a rollback that drops writes brings the
-%% tree back. Its value is 0, because 0.11.0 takes any other for a deployment that may be undone.
+%% tree back. Its value is always 0.
 -module(quorate_tree_ending).
 
 -export([open/2, replies/2]).

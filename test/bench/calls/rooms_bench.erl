@@ -72,25 +72,25 @@ part("release", Kind, Rooms) ->
     [begin
          {OfNew, OfOld} = lists:unzip([{A, B} || [A, B] <- map_get(Step, First)]
                                       ++ [{A, B} || [B, A] <- map_get(Step, Second)]),
-         row(io_lib:format("a ~s, over 0.11.0", [Step]), OfNew, OfOld)
+         row(io_lib:format("a ~s, over the last release", [Step]), OfNew, OfOld)
      end || Step <- [read, write, start]],
     [Ours, Theirs] =
         servers_load:together([fun() -> idle_bytes(Kind, Rooms div 5, cluster([I], Ebin)) end
                                || {I, Ebin} <- lists:zip([24, 25], builds())]),
-    row("bytes of an idle room, over 0.11.0", [Ours], [Theirs]);
+    row("bytes of an idle room, over the last release", [Ours], [Theirs]);
 part("stream", _, _) ->
     Ebin = os:getenv("QUORATE_EBIN"),
     [Plain, Durable, Old] =
         rooms_neighbors:stream(number("ROWS", 400000),
                                [{26, Ebin, true}, {27, Ebin, #{durable => true}},
-                                {28, os:getenv("EBIN_0_10_0"), true}]),
+                                {28, os:getenv("LAST_EBIN"), true}]),
     %% The rounds vary so much that only their medians are compared.
-    [row(["slowest call in ms, ", Title, ", over 0.10.0"], [median(Ms)], [median(Old)])
+    [row(["slowest ms, ", Title, ", over the last release"], [median(Ms)], [median(Old)])
      || {Title, Ms} <- [{"plain stream", Plain}, {"durable stream", Durable}]];
 part("slow", _, Rooms) ->
     [Ours, Theirs] = [rooms_neighbors:slow_calls(min(Rooms, 400), Build)
                       || Build <- lists:zip([29, 30], builds())],
-    row("ms to store a cast beside slow calls, over 0.11.0", [Ours], [Theirs]);
+    row("ms to store a cast, over the last release", [Ours], [Theirs]);
 part("term", Kind, Rooms) ->
     rooms_stop:run("TERM", [9, 10, 11], {Kind, Rooms, number("TICKING", 0)});
 part("kill", Kind, Rooms) ->
@@ -100,7 +100,7 @@ part("soak", Kind, _) ->
 
 number(Name, Default) -> list_to_integer(os:getenv(Name, integer_to_list(Default))).
 
-builds() -> [os:getenv("QUORATE_EBIN"), os:getenv("EBIN_0_11_0")].
+builds() -> [os:getenv("QUORATE_EBIN"), os:getenv("LAST_EBIN")].
 
 cluster(Numbers) -> cluster(Numbers, os:getenv("QUORATE_EBIN")).
 

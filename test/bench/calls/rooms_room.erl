@@ -4,7 +4,7 @@
 %%
 %%   durable  a tree with `durable'
 %%   exempt   the same, but `look' is exempt from saving
-%%   saved    a tree with `save_calls', which 0.10.0 has too
+%%   saved    a tree with `save_calls'
 %%   server   a Quorate server (rooms_server)
 %%   sql      a gen_server that writes each change to its row in PostgreSQL, found through `pg'
 -module(rooms_room).
