@@ -308,7 +308,7 @@ from_member(Kind, Body, State)
     _ = Kind =:= attached andalso quorate_stuck_work:attached(),
     _ = Kind =:= attached andalso quorate_late_work:attached(Body),
     _ = Kind =:= renewed andalso quorate_worker_pings:renewed(Body),
-    _ = (Kind =:= attached orelse Kind =:= renewed) andalso quorate_node_table:put_limited(Body),
+    _ = (Kind =:= attached orelse Kind =:= renewed) andalso quorate_node_table:put_support(Body),
     State1 = quorate_agent_lease:step({Kind, Body}, State),
     quorate_agent_starts:release_held(quorate_agent_surveys:renewed(Body, State1));
 from_member(Kind, _, State) ->

@@ -33,8 +33,8 @@ write(Id, Epoch, #{state := State} = Write, Timeout) ->
 %% Internals
 
 is_chained_for_jobs(Options) ->
-    is_map_key(job_options, Options)
-        andalso not quorate_chain:is_chained(maps:remove(timers, Options)).
+    is_map_key(outbox, Options)
+        andalso not quorate_chain:is_chained(maps:without([timers, outbox], Options)).
 
 has_only_a_value(_, none) ->
     true;

@@ -30,10 +30,9 @@ uint32_t agent_extension_ms(const struct node *node, const struct agent *agent)
 
 /* Says which sandbox options a server may take before it needs them.
  *
- * The option `outbox` must not cost a server that never uses it anything, and a
- * cluster that has never had several voters may still have to merge. Servers
- * with jobs go by `long_chains` instead: they nearly always need their options.
- */
+ * A chain costs each write a little, and a lone member converts a state quickly
+ * when it has to. Servers with jobs nearly always have to, and go by
+ * `long_chains`. */
 void agents_put_outboxes(struct node *node, struct term_map *map)
 {
     if (node->machine.outgoing.has_grown) {
