@@ -63,6 +63,15 @@ try late_one_awaited c_src/raft/read.c 's/ask_peers(raft, false);//' \
 try one_report_for_each_answer c_src/recovery/survivor_states.c \
     's/while (state_db_take(survivor->db, &to, answer) != 0) {/if (sem_wait(\&survivor->ready) != 0 || state_db_take(survivor->db, \&to, answer) != 0) {/' \
     recovery/survivor_test a_report_without_an_answer_ends_no_wait
+sweep=c_src/node/states/disk/sweep.c
+try sweep_without_a_read $sweep 's/consensus_read(node, &sweep->read);/delete_suspects(node, \&sweep->read, 0);/' \
+    node/states/sweep_test a_suspect_is_judged_after_a_read
+try sweep_ignores_later_moves $sweep 's/&& has_all_moves(node)/\&\& (has_all_moves(node) || true)/' \
+    node/states/sweep_test a_move_from_a_later_entry_stops_the_sweep
+try sweep_ignores_a_recovery $sweep 's/lineage_recovered_from(node, 0) != 0/false/' \
+    node/states/sweep_test a_recovered_directory_keeps_unknown_states
+try sweep_ignores_a_merge c_src/node/states/disk/deletion.c 's/node->machine.sources.sandbox_count == 0/true/' \
+    node/states/sweep_test the_states_of_an_open_merge_are_spared
 try replayed_move_deletes c_src/node/states/disk/deletion.c 's/event->left_count > 0/false/' \
     node/states/evicted_test a_replayed_move_deletes_nothing
 try replay_deletes_at_once c_src/node/states/disk/deletion.c 's/if (node->is_ready) {/if (true) {/' \

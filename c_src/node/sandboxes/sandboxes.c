@@ -537,8 +537,7 @@ static void on_event(struct node *node, const struct command_event *event)
         sandboxes_free_idle_note(sandbox);
     } else if (event->type == EVENT_REMOVED) {
         tell_waiters(node, sandbox, OUTCOME_GONE);
-        /* If the queue is full, some unreachable bytes stay: a later sandbox of
-         * this id has a greater creation epoch. */
+        /* If the queue is full, the state stays until a sweep finds it. */
         if (!event->was_never_stored &&
             states_forget(node, sandbox->id, sandbox->epoch, event->index) !=
                 0) {

@@ -12,6 +12,7 @@ static void open_states(struct node *node)
     catch_up_open(node);
     appends_open(node);
     deletion_open(node);
+    sweep_open(node);
     transfer_open(node);
     holder_init(node);
     list_init(&node->states->folds);
@@ -36,6 +37,7 @@ static void close_states(struct node *node)
     catch_up_close(node);
     appends_close(node);
     deletion_close(node);
+    sweep_close(node);
     transfer_close(node);
     folding_close(node);
 }
@@ -67,6 +69,7 @@ static void tick(struct node *node)
     pace_only_for_callers(node);
     survivors_tick(node);
     deletion_tick(node);
+    sweep_tick(node);
     takeover_tick(node);
     standby_tick(node);
     rereplication_tick(node);
@@ -107,6 +110,7 @@ static void on_member_up(struct node *node, struct member *member)
 static void on_restored(struct node *node)
 {
     catch_up_again(node);
+    sizes_walk_again(node);
     if (node->is_ready) {
         node->states->holder.cleanup.is_due = true;
     }

@@ -23,6 +23,7 @@ void state_batch_refuse(struct state_item *item, int rv)
     struct state_message answer;
 
     if (item->is_forget || item->is_inventory) {
+        item->is_refused = true;
         buf_clear(&item->answer);
         return;
     }
@@ -88,6 +89,7 @@ int state_batch_carry_out(struct state_txn *txn, struct state_item **batch,
         txn->log_epoch = item->log.epoch;
         txn->may_place = may_place && state_item_may_place(item);
         rv = carry_out(txn, item);
+        item->is_refused = item->is_forget && txn->is_frozen;
         item->wants_room = txn->wants_room;
         item->is_changed = txn->is_changed;
         item->has_record = !item->is_forget && txn->has_record;

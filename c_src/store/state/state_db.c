@@ -114,6 +114,8 @@ static void publish(struct state_db *db, size_t begin, size_t end)
         db->batch[i] = NULL;
         state_recent_note(&db->recent, item);
         if (item->is_forget) {
+            atomic_fetch_add(&db->writer.figures.refused_deletions,
+                             item->is_refused);
             atomic_fetch_add(&db->writer.figures.deletions, 1);
         }
         if (item->is_forget || item->answer.size == 0) {

@@ -146,8 +146,9 @@ struct state_db_figures {
     _Atomic uint64_t requests;  /* in these batches */
     _Atomic uint64_t committed; /* those that other threads can see */
     _Atomic uint64_t deletions; /* those that are on disk, or were refused */
-    _Atomic uint64_t refused;   /* writes that the disk did not take */
-    _Atomic uint64_t no_room;   /* values refused, as there was no capacity */
+    _Atomic uint64_t refused_deletions;
+    _Atomic uint64_t refused; /* writes that the disk did not take */
+    _Atomic uint64_t no_room; /* values refused, as there was no capacity */
     _Atomic uint64_t no_room_in_a_row; /* ... since the last stored value */
     _Atomic uint64_t used_size;        /* bytes that hold states */
     uint64_t

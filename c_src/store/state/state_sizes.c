@@ -48,7 +48,12 @@ static void look(const struct step *step, struct bytes key,
     if (state_record_decode(state_bytes_of_val(value), id, &record) != 0) {
         step->sizes->faults++;
         step->visit(step->arg, id, STATE_SIZES_DAMAGED);
-    } else if (record.replica.has_value) {
+        return;
+    }
+    if (step->sizes->see != NULL) {
+        step->sizes->see(step->arg, id, &record.replica);
+    }
+    if (record.replica.has_value) {
         bool is_scrub = step->sizes->is_scrub;
         bool is_lost =
             is_scrub && state_txn_is_lost(step->env, step->txn, id, &record);

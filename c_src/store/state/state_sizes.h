@@ -12,6 +12,7 @@
 
 struct state_db;
 struct state_env;
+struct state_replica;
 
 enum {
     STATE_SIZES_KEY_MAX = 260,
@@ -19,14 +20,18 @@ enum {
     STATE_SIZES_FAULTS = 16,        /* damaged states that end a step */
 };
 
+typedef void state_records_cb(void *arg, struct bytes id,
+                              const struct state_replica *record);
+
 /* Position of the iteration. Zeroed memory begins with the first state. */
 struct state_sizes {
     uint8_t last[STATE_SIZES_KEY_MAX]; /* the last key read */
     size_t last_size;
     bool is_over; /* the iteration is complete */
     bool is_scrub;
-    uint64_t scrubbed; /* bytes of values, in the last step */
-    uint32_t faults;   /* damaged records and values, in the last step */
+    state_records_cb *see; /* gets each intact record too; may be NULL */
+    uint64_t scrubbed;     /* bytes of values, in the last step */
+    uint32_t faults;       /* damaged records and values, in the last step */
 };
 
 /* In place of the size: the record is damaged; only its value is. */

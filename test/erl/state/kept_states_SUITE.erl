@@ -19,7 +19,8 @@ suite() ->
 all() ->
     [an_older_file_of_entries_deletes_nothing, an_accepted_loss_deletes_nothing,
      a_lock_takes_no_state_of_a_server,
-     a_recovery_deletes_nothing, deletions_reach_a_member_that_was_away].
+     a_recovery_deletes_nothing, deletions_reach_a_member_that_was_away,
+     a_snapshot_hides_no_deletion, an_evicted_successor_hides_no_deletion].
 
 init_per_testcase(Case, Config) ->
     [{context, quorate_ct:start(Case)} | Config].
@@ -173,9 +174,46 @@ deletions_reach_a_member_that_was_away(Config) ->
     ok = ct_fleet:await_log(Context, C, "event=snapshot_installed"),
     ?awaitMatch([0], lists:usort([stored(T, A, M, Id) || M <- Members,
                                                          Id <- [Erased, Stopped, Removed]])),
-    ?assert(deletions(C, verified_removed) >= 3),
+    ?assert(deletions(C, verified_removed) + deletions(C, swept) >= 3),
     ?assertNot(lists:member(0, [stored(T, A, C, Id) || Id <- [Kept, Stays]])),
     ?assertEqual([Kept], listed(T, C)).
+
+%% The cluster never evicts. The member's first start has no snapshot, and so knows neither id.
+a_snapshot_hides_no_deletion(Config) ->
+    {#{context := Context} = T, [A, B, C] = Members} =
+        cluster(Config, 3, ["--snapshot-log-size", "1MiB", "--evict=false"]),
+    [Erased, Reused, Stays] = Ids = [<<"erased">>, <<"reused">>, <<"stays">>],
+    [{ok, _} = ask(T, A, {state_replicator, replicate_state}, [Id, secret]) || Id <- Ids],
+    ?awaitMatch(false, lists:member(0, [stored(T, A, M, Id) || M <- Members, Id <- Ids])),
+    kill(T, C),
+    settled(T, [A, B]),
+    [ok = retry(fun() -> ask(T, A, {quorate, stop_sandbox}, [Id]) end) || Id <- [Erased, Reused]],
+    {ok, _} = create_counter(T, A, Reused),
+    grow_log(T),
+    start(T, C),
+    ok = ct_fleet:await_log(Context, C, "event=snapshot_installed"),
+    ?awaitMatch([0, 0], [stored(T, A, C, Id) || Id <- [Erased, Reused]]),
+    ?assertMatch(#{<<"unconfirmed_members">> := []}, json(T, A, ["sandbox", "erase", "erased"])),
+    ?assertNotEqual(0, stored(T, A, C, Stays)).
+
+%% The id is used again by a lock, which has no state that could replace the deleted one.
+an_evicted_successor_hides_no_deletion(Config) ->
+    {#{context := Context} = T, [A, B, C] = Members} =
+        cluster(Config, 3, ["--snapshot-log-size", "1MiB"]),
+    [Id] = fill(T, [3], 1),
+    evicted(T, Members),
+    Old = stored(T, A, A, Id),
+    ?awaitMatch(Old, stored(T, A, C, Id)),
+    kill(T, C),
+    settled(T, [A, B]),
+    ok = retry(fun() -> ask(T, A, {quorate, stop_sandbox}, [Id]) end),
+    {ok, #{epoch := Epoch}} = retry(fun() -> ask(T, A, {quorum_manager, acquire_lock}, [Id]) end),
+    ok = ask(T, A, {quorum_manager, release_lock}, [Id, Epoch]),
+    evicted(T, [A, B]),
+    grow_log(T),
+    start(T, C),
+    ok = ct_fleet:await_log(Context, C, "event=snapshot_installed"),
+    ?awaitMatch(false, stored(T, A, C, Id) =:= Old).
 
 %% Helpers
 

@@ -67,7 +67,6 @@ static void go_back(struct host *host)
         bring_back(host, "state.mdb");
         /* guarantees.md: "its replicas of evicted sandboxes stay old". */
         host->is_damaged = world.shape.evicts;
-        host->has_lost_writes = true;
     }
     if (choice == 7 || choice == 8) {
         bring_back(host, "state.journal");

@@ -217,7 +217,6 @@ void member_wipe(struct host *host)
     host->member_id = 0;
     host->is_initial = false;
     host->is_damaged = false;
-    host->has_lost_writes = false;
     host->may_refuse = false;
     host->has_refused = false;
 }

@@ -91,7 +91,6 @@ struct host {
     bool is_in_service;   /* its member is started whenever it doesn't run */
     bool is_initial;      /* its disk is that of an initial voter */
     bool is_damaged;      /* its disk has to be replaced */
-    bool has_lost_writes; /* its disk has refused one, or gone back */
     bool may_refuse;      /* to start, since its files were changed */
     bool has_refused;
     bool has_ended;    /* the member has stopped its loop */

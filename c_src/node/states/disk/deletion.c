@@ -8,11 +8,14 @@
  *   SNAPSHOT_...    the same two, found when a snapshot is installed
  *   VERIFIED_...    the same two, shown by the entries of a sound bucket
  *   ERASED          an operator has erased a kept state
+ *   SWEPT           the registry lacks the key, or has a later sandbox
+ * (sweep.c) SUPERSEDED      an entry shows a later sandbox, which is evicted
  *
  * A deletion covers only what was stored up to the epoch `until`, and so spares
  * a later sandbox with the same id. */
 #include "base/ensure.h"
 #include "base/fields.h"
+#include "command/entry.h"
 #include "node/states/disk/disk.h"
 #include "node/states/shared/data.h"
 #include "registry/kept_states.h"
@@ -29,7 +32,9 @@ const char *deletion_reason_name(enum deletion_reason reason)
         [DELETION_SNAPSHOT_MOVED] = "snapshot_moved",
         [DELETION_VERIFIED_REMOVED] = "verified_removed",
         [DELETION_VERIFIED_MOVED] = "verified_moved",
-        [DELETION_ERASED] = "erased"};
+        [DELETION_ERASED] = "erased",
+        [DELETION_SWEPT] = "swept",
+        [DELETION_SUPERSEDED] = "superseded"};
 
     return names[reason];
 }
@@ -50,6 +55,34 @@ static bool is_sound(const struct node *node, struct bytes id)
     return node->machine.registry.evicted
                ->buckets[ENTRIES_MEMBERS][evicted_bucket_of(id)]
                .condition == BUCKET_SOUND;
+}
+
+/* The states that a merge brings have the keys of conflict copies, but enter
+ * the registry only at its end. */
+bool deletion_is_absent(const struct node *node, struct bytes key)
+{
+    const struct registry *registry = &node->machine.registry;
+    struct replica_set set;
+
+    if (registry_id_is_reserved(key)) {
+        return node->machine.sources.sandbox_count == 0 &&
+               !registry_find_replica_set(registry, key, &set);
+    }
+    return registry_presence(registry, key, 0) == PRESENCE_ABSENT &&
+           !is_unsearched(node, key);
+}
+
+bool deletion_is_off_members(const struct node *node, struct bytes key)
+{
+    const struct registry *registry = &node->machine.registry;
+    const struct evicted *evicted = registry->evicted;
+
+    return evicted != NULL && evicted->holders.count == 0 &&
+           evicted->counts[ENTRIES_MEMBERS] == 0 && !registry->is_incomplete &&
+           evicted->unsound[ENTRIES_DATABASE] == 0 &&
+           evicted_may_have(registry, key) &&
+           kept_state(registry, key) == NULL && is_sound(node, key) &&
+           !is_unsearched(node, key);
 }
 
 static void ensure_evidence(const struct node *node, struct bytes key,
@@ -81,6 +114,14 @@ static void ensure_evidence(const struct node *node, struct bytes key,
     case DELETION_VERIFIED_MOVED:
         ensure(!is_loaded && is_sound(node, key));
         break;
+    case DELETION_SWEPT:
+        ensure(is_loaded ? until < set.created_epoch
+                         : deletion_is_absent(node, key) &&
+                               until < consensus_applied_epoch(node));
+        break;
+    case DELETION_SUPERSEDED:
+        ensure(!is_loaded && is_sound(node, key) && !is_unsearched(node, key));
+        break;
     case DELETION_REASONS:
         ensure_unreachable();
     }
@@ -101,8 +142,27 @@ int states_delete(struct node *node, struct bytes key,
                    : state_db_delete(node->states->db, key, until);
     if (rv == 0) {
         node->states->deletions[reason]++;
+    } else {
+        node->states->unqueued_deletions++;
     }
+    sizes_walk_again(node); /* only the disk shows that it took effect */
     return rv;
+}
+
+/* An entry that is out of date is evidence too, since a sandbox never follows
+ * a later one. An adopted state does, but only in a bucket that was lost. */
+int deletion_of_predecessor(struct node *node, const struct entry *entry)
+{
+    const struct registry *registry = &node->machine.registry;
+
+    if (registry_presence(registry, entry->id, 0) == PRESENCE_UNREAD &&
+        entry_is_evicted(registry, entry) &&
+        kept_state(registry, entry->id) == NULL && is_sound(node, entry->id) &&
+        !is_unsearched(node, entry->id)) {
+        return states_delete(node, entry->id, DELETION_SUPERSEDED,
+                             entry->record.created_epoch - 1);
+    }
+    return 0;
 }
 
 /* Deletes the state of a sandbox or conflict copy that the log entry `index`

@@ -5,6 +5,9 @@
 
 #include "node/states/shared/shared.h"
 
+struct entry;
+struct state_replica;
+
 /* --- store.c -------------------------------------------------------------- */
 
 /* Returns an atom: `ok`, or the problem of the store. */
@@ -43,6 +46,19 @@ void store_tick(struct node *node); /* notices that values find no capacity */
 [[nodiscard]] int states_forget(struct node *node, struct bytes key,
                                 uint64_t epoch, uint64_t index);
 
+/* Returns whether the registry alone proves that no sandbox or conflict copy
+ * has this key. */
+bool deletion_is_absent(const struct node *node, struct bytes key);
+
+/* Returns whether it proves that the key, which is not loaded, has no state on
+ * the members. PostgreSQL may have one. */
+bool deletion_is_off_members(const struct node *node, struct bytes key);
+
+/* Deletes what earlier sandboxes have left under the id of this entry.
+ * ERR_BUSY. */
+[[nodiscard]] int deletion_of_predecessor(struct node *node,
+                                          const struct entry *entry);
+
 void deletion_open(struct node *node);
 void deletion_close(struct node *node);
 void deletion_tick(struct node *node); /* carries out postponed deletions */
@@ -52,6 +68,21 @@ const char *deletion_reason_name(enum deletion_reason reason);
 
 [[nodiscard]] int states_sandbox_replaced(struct node *node,
                                           const struct sandbox *was);
+
+/* --- sweep.c -------------------------------------------------------------- */
+
+/* Appends a record to a page for sweep_take(); from any thread. */
+void sweep_put(struct buf *page, struct bytes id,
+               const struct state_replica *record);
+
+/* Deletes the leftovers among records that were just read from the disk. No
+ * further page may follow while sweep_is_busy(). */
+void sweep_take(struct node *node, const struct buf *page);
+bool sweep_is_busy(const struct node *node);
+
+void sweep_open(struct node *node);
+void sweep_close(struct node *node);
+void sweep_tick(struct node *node);
 
 /* --- full.c --------------------------------------------------------------- */
 
@@ -71,6 +102,9 @@ bool states_size_here(const struct node *node, struct bytes key,
 
 /* The biggest ones on this disk, as of some seconds ago. */
 const struct heaviest *states_biggest(const struct node *node);
+
+/* Has all records read once more, by a walk that begins after this call. */
+void sizes_walk_again(struct node *node);
 
 /* Once a tick; and before the store is closed. */
 void sizes_tick(struct node *node);

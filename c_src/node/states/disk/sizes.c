@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Two walks through the states on this member's disk, which take turns. A state
  * is stored as a record (version, promises and size) and a value. The walk of
- * the records runs after writes, and finds the biggest states and damaged
- * records. The scrub reads the values, after the start and then once a day: a
- * value that nobody reads would rot unnoticed. It can take hours. Damaged ids
- * are noted for repair/damaged.c.
+ * the records runs after writes. It finds the biggest states and damaged
+ * records, and gives the others to sweep.c. The scrub reads the values, after
+ * the start and then once a day: a value that nobody reads would rot unnoticed.
+ * It can take hours. Damaged ids are noted for repair/damaged.c.
  *
  * Another thread does the walks in short steps with pauses, so that even a
  * million states never load the disk for long. */
@@ -21,6 +21,7 @@ enum {
     SCRUB_MS = 24 * 60 * 60 * 1000,
     RESCRUB_MS = 30000, /* after a scrub that found damage ... */
     RESCRUB_REST = 10,  /* ... plus this many times its duration */
+    PAGE_SIZE_MAX = RECORDS_MAX * 2 * STATE_SIZES_KEY_MAX,
 };
 
 static_assert((int)STATE_SIZES_FAULTS <= (int)DAMAGED_MAX,
@@ -39,6 +40,7 @@ struct sizes_look {
     struct walk scrub;
     struct walk *current;  /* the thread has it; NULL: none */
     struct heaviest found; /* among the records so far */
+    struct buf page;       /* the records of this step, for the sweep */
     uint32_t lost;         /* values, in this scrub */
     uint64_t began_ms;     /* of this scrub */
     int rv;
@@ -69,11 +71,18 @@ static void note_if_lost(void *arg, struct bytes id, uint32_t size)
     }
 }
 
+static void note_record(void *arg, struct bytes id,
+                        const struct state_replica *record)
+{
+    sweep_put(&((struct sizes_look *)arg)->page, id, record);
+}
+
 static void read_some(struct state_db *db, void *arg)
 {
     struct sizes_look *look = (struct sizes_look *)arg;
     struct state_sizes *position = &look->current->position;
 
+    position->see = position->is_scrub ? NULL : note_record;
     look->rv =
         state_sizes_next(db, position, RECORDS_MAX,
                          position->is_scrub ? note_if_lost : weigh, look);
@@ -88,7 +97,7 @@ static void end_scrub(struct node *node, struct sizes_look *look)
                  node->settings->data_dir, (unsigned)look->lost);
     }
     node->states->values_lost = look->lost;
-    node->states->sizes_written = 0; /* records rot, too */
+    sizes_walk_again(node); /* records rot, too */
     look->scrub = (struct walk){
         .position.is_scrub = true,
         .due_ms = node->now_ms + (look->rv == 0 && look->lost == 0
@@ -102,7 +111,7 @@ static void end_records(struct node *node, struct sizes_look *look)
     if (look->rv == 0) {
         node->states->biggest = look->found;
     } else {
-        node->states->sizes_written = 0;
+        sizes_walk_again(node);
     }
     look->records = (struct walk){.due_ms = node->now_ms + AGAIN_MS};
     look->found = (struct heaviest){0};
@@ -115,11 +124,16 @@ static void on_read(struct node *node, void *arg)
     struct walk *walk = look->current;
 
     if (node == NULL) {
+        buf_close(&look->page);
         mem_free(look);
         return;
     }
     look->current = NULL;
     node->now_ms = loop_now_ms(node->loop);
+    if (walk == &look->records) {
+        sweep_take(node, &look->page);
+        buf_close(&look->page);
+    }
     if (look->rv == 0 && !walk->position.is_over) {
         walk->due_ms = node->now_ms + PAUSE_MS +
                        PAUSE_MS * walk->position.scrubbed / STATE_SIZES_STEP;
@@ -143,7 +157,7 @@ static struct walk *next_walk(struct node *node, struct sizes_look *look)
     struct states *states = node->states;
     uint64_t written = state_db_figures(states->db)->committed + 1;
 
-    if (look->records.due_ms <= node->now_ms &&
+    if (look->records.due_ms <= node->now_ms && !sweep_is_busy(node) &&
         (has_begun(&look->records) || states->sizes_written != written)) {
         if (!has_begun(&look->records)) {
             states->sizes_written = written;
@@ -166,8 +180,14 @@ static struct sizes_look *new_look(struct node *node)
     if (look != NULL) {
         look->damaged = &node->states->damaged;
         look->scrub.position.is_scrub = true;
+        buf_init(&look->page, PAGE_SIZE_MAX);
     }
     return look;
+}
+
+void sizes_walk_again(struct node *node)
+{
+    node->states->sizes_written = 0;
 }
 
 void sizes_tick(struct node *node)

@@ -15,6 +15,7 @@
  * last page. `after` is the last id that is done, and `began` the epoch at
  * which the pass read its first page. */
 #include "base/ensure.h"
+#include "node/states/disk/disk.h"
 #include "node/states/entries/entries.h"
 #include "node/states/evicted/evicted.h"
 #include "node/states/shared/data.h"
@@ -74,10 +75,25 @@ static bool is_explained(const struct node *node, struct bytes id,
             u64_is_among(node->self->id, kept->replicas, kept->count));
 }
 
-static int suspect(struct node *node, struct bytes id,
+/* A value under the id of a sandbox without a state may be that of a deleted
+ * sandbox, and no round would replace it. */
+static void delete_if_superseded(struct node *node,
+                                 const struct inventory_entry *own,
+                                 const struct entry *entry)
+{
+    if (entry != NULL && !entry->has_state && own->size > 0 &&
+        deletion_of_predecessor(node, entry) != 0) {
+        node->states->holder.cleanup.is_due = true;
+    }
+}
+
+static int suspect(struct node *node, const struct inventory_entry *own,
                    const struct entry *entry)
 {
-    return is_explained(node, id, entry) ? 0 : suspects_add(node, id, entry);
+    delete_if_superseded(node, own, entry);
+    return is_explained(node, own->id, entry)
+               ? 0
+               : suspects_add(node, own->id, entry);
 }
 
 /* Walks the inventory beside a page of entries from a majority, both ordered by
@@ -102,7 +118,7 @@ static void scanned(struct node *node, void *arg, int rv,
                bytes_compare(page->entries[next].id, own.id) < 0) {
             next++;
         }
-        rv = suspect(node, own.id,
+        rv = suspect(node, &own,
                      next < page->count &&
                              bytes_equal(page->entries[next].id, own.id)
                          ? &page->entries[next]
@@ -160,6 +176,7 @@ static void skip_kept(struct node *node, struct entry_call *call,
         cleanup->needs_majority =
             !is_explained(node, own.id, is_evicted ? &entry : NULL);
         if (!cleanup->needs_majority) {
+            delete_if_superseded(node, &own, is_evicted ? &entry : NULL);
             id_buf_set(&cleanup->after, own.id);
             cleanup->rest = rest;
         }

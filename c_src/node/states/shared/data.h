@@ -145,6 +145,14 @@ struct set_aside {
     uint64_t tell_ms;
 };
 
+/* The records of one step that the registry doesn't explain; sweep.c */
+struct disk_sweep {
+    struct buf suspects;
+    struct consensus_read read; /* under way while there are suspects */
+    uint64_t refused;           /* deletions, when a cleanup last became due */
+    uint64_t cleanup_ms;        /* earliest time for the next such cleanup */
+};
+
 struct states {
     struct appends appends;
     struct list folds;    /* folding.c: waiting for the thread */
@@ -164,11 +172,13 @@ struct states {
     struct state_db *db;
     struct buf own_refusals; /* coordinator.c: answers, as blocks */
     uint64_t deletions[DELETION_REASONS]; /* since the start */
-    struct buf postponed_deletions;       /* keys, and indexes of their moves */
-    uint64_t snapshot_index;              /* of the last snapshot, ... */
-    uint64_t snapshot_deletions;          /* ... which waits for so many */
-    int db_trouble;                       /* last reported error of the store */
-    uint64_t db_unreadable;  /* last reported number of damaged blocks */
+    uint64_t unqueued_deletions;          /* the store's queue was full */
+    struct disk_sweep disk_sweep;
+    struct buf postponed_deletions; /* keys, and indexes of their moves */
+    uint64_t snapshot_index;        /* of the last snapshot, ... */
+    uint64_t snapshot_deletions;    /* ... which waits for so many */
+    int db_trouble;                 /* last reported error of the store */
+    uint64_t db_unreadable;         /* last reported number of damaged blocks */
     uint64_t db_make_way_ms; /* earliest time to offer the leadership again */
     struct state_table *table;
     struct rereplication rereplication;

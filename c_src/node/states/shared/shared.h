@@ -27,7 +27,9 @@ enum deletion_reason {
     DELETION_VERIFIED_REMOVED, /* the same two, by the entries of a bucket that
                                   matches the log's digest */
     DELETION_VERIFIED_MOVED,
-    DELETION_ERASED, /* an operator has erased a state without an entry */
+    DELETION_ERASED,     /* an operator has erased a state without an entry */
+    DELETION_SWEPT,      /* the registry has no sandbox or copy of that age */
+    DELETION_SUPERSEDED, /* the id has the entry of a later sandbox */
     DELETION_REASONS
 };
 

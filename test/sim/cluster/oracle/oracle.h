@@ -25,11 +25,6 @@ void oracle_stopped(const struct host *host); /* by SIGTERM */
 void oracle_exits(const struct host *host);   /* before it is closed */
 /* Returns the highest index that any member has applied. */
 uint64_t oracle_applied_index(void);
-/* Returns whether the member has ever got a snapshot from a leader. */
-bool oracle_has_installed(const struct host *host);
-/* Returns whether it has copied records, as a standby or a successor, after
- * some member may have missed a deletion. */
-bool oracle_has_copied_leftovers(const struct host *host);
 /* Returns the moment at which a rollback dropped the writes of a deployment, or
  * NEVER. */
 uint64_t oracle_reverted_moment(uint64_t deployment);

@@ -4,6 +4,7 @@
 #include "base/attr.h"
 #include "base/ensure.h"
 #include "node/consensus/consensus.h"
+#include "node/membership/lineage.h"
 #include "registry/evicted.h"
 #include "registry/releases.h"
 #include "registry/replica_sets.h"
@@ -32,9 +33,8 @@ struct view {
     struct stored stored[MEMBER_HOSTS][IDS_MAX];
 };
 
-static uint64_t known_index[IDS_MAX];   /* since which the log has the id */
-static uint64_t created_epoch[IDS_MAX]; /* of the last sandbox with the id */
-static uint64_t moved_ms[IDS_MAX]; /* the end of its last move in the log */
+static uint64_t known_index[IDS_MAX]; /* since which the log has the id */
+static uint64_t moved_ms[IDS_MAX];    /* the end of its last move in the log */
 
 static const char *say(const char *format, ...) PRINTF_LIKE(1, 2);
 
@@ -208,9 +208,6 @@ void replicas_follow_log(const struct node *node)
         } else if (moved_ms[id] == NEVER) {
             moved_ms[id] = world.now_ms;
         }
-        if (id_may_be_deleted(id) && find_set(node, id, &set)) {
-            created_epoch[id] = set.created_epoch;
-        }
         if (known_index[id] == 0 && find_set(node, id, &set)) {
             known_index[id] = node->machine.applied_index;
         }
@@ -314,26 +311,16 @@ static const char *find_removed(struct view *view, const struct node *node,
 {
     const struct registry *registry = &node->machine.registry;
 
-    /* guarantees.md: "A member's disk refuses writes, or its `state.mdb` goes
-     * back in time", and "a member catches up by a snapshot". */
-    if (host->has_lost_writes ||
-        (registry->evicted == NULL && oracle_has_installed(host))) {
-        return NULL;
-    }
     for (size_t id = 0; id < id_count(); id++) {
         const struct stored *stored = stored_at(view, host, id);
         const struct bytes key = bytes_of_string(id_name(id));
         struct replica_set set;
 
-        /* The same exception: "or the id was used again". */
-        if (oracle_has_installed(host) &&
-            stored->record.stamp.version.epoch < created_epoch[id]) {
-            continue;
-        }
-        /* And: "members that copy its replicas get the old state too". */
-        if (oracle_has_copied_leftovers(host) &&
-            stored->record.stamp.version.epoch < created_epoch[id] &&
-            find_set(node, id, &set)) {
+        /* recovery.md: the recovered directory keeps "older states whose
+         * sandboxes its log doesn't know". */
+        if (host->node != NULL && lineage_recovered_from(host->node, 0) != 0 &&
+            stored->record.stamp.version.epoch <= oracle_recovered_epoch() &&
+            !find_set(node, id, &set)) {
             continue;
         }
         if (stored->number != 0 &&

@@ -33,12 +33,8 @@ static struct process {
 /* Of a member, as long as it has its disk. */
 static struct career {
     uint64_t member_id;
-    uint64_t applied_index;
-    bool is_recovered;         /* the cluster was, at that index */
-    bool has_lost_state;       /* by a move */
-    bool has_taken_over;       /* after that */
-    bool has_installed;        /* a snapshot */
-    bool has_copied_leftovers; /* records of a member that missed deletions */
+    bool has_lost_state; /* by a move */
+    bool has_taken_over; /* after that */
 } careers[MEMBER_HOSTS];
 
 static struct digest {
@@ -54,21 +50,10 @@ static size_t revert_count;
 static uint64_t applied_index;
 static uint64_t applied_epoch;
 static uint64_t recovered_epoch;
-static bool has_missed_deletions; /* any member, even one that is gone */
 
 uint64_t oracle_applied_index(void)
 {
     return applied_index;
-}
-
-bool oracle_has_installed(const struct host *host)
-{
-    return careers[host_index(host)].has_installed;
-}
-
-bool oracle_has_copied_leftovers(const struct host *host)
-{
-    return careers[host_index(host)].has_copied_leftovers;
 }
 
 uint64_t oracle_reverted_moment(uint64_t deployment)
@@ -298,26 +283,12 @@ void oracle_logged(const struct host *host, const char *event)
         career->has_taken_over = career->has_lost_state;
         tally(TALLY_OF_TAKEOVERS);
     } else if (strcmp(event, "snapshot_installed") == 0) {
-        career->has_installed = true;
         tally(TALLY_OF_INSTALLS);
     } else if (strcmp(event, "replicas_caught_up") == 0) {
         tally(TALLY_OF_CATCH_UPS);
     } else if (strcmp(event, "voter_replaced") == 0) {
         tally(TALLY_OF_REPLACEMENTS);
     }
-}
-
-/* A member that crashes once it has stored a leader's snapshot starts from it,
- * and logs no installation. A recovery also writes a snapshot. */
-static void note_applied(const struct host *host)
-{
-    struct career *career = &careers[host_index(host)];
-
-    career->has_installed |=
-        career->is_recovered == world.is_recovered &&
-        consensus_restored_index(host->node) > career->applied_index;
-    career->applied_index = host->node->machine.applied_index;
-    career->is_recovered = world.is_recovered;
 }
 
 void oracle_watch(struct host *host)
@@ -335,10 +306,6 @@ void oracle_watch(struct host *host)
         node->lifecycle->shutdown.remaining > 0;
     careers[host_index(host)].has_lost_state |=
         node->states->deletions[DELETION_MOVED] > 0;
-    note_applied(host);
-    has_missed_deletions |= host->has_lost_writes || oracle_has_installed(host);
-    careers[host_index(host)].has_copied_leftovers |=
-        has_missed_deletions && node->states->transfer.copied > 0;
     if (index > applied_index) {
         applied_index = index;
         applied_epoch = command_epoch(&node->machine, index);

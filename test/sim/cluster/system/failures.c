@@ -33,7 +33,6 @@ static int refuse(struct disk *disk, int error, const char *what)
     trace("%s: %s", disk->host->name, what);
     tally(error == ENOSPC ? TALLY_OF_FULL_DISKS : TALLY_OF_DISK_ERRORS);
     disk->has_failed = true;
-    disk->host->has_lost_writes = true;
     return error;
 }
 
