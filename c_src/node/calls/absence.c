@@ -3,10 +3,18 @@
  * Until then its registry is empty or old, and a listing or a local read would
  * look as if everything were gone. So these calls claim no absence until the
  * member is ready. A local `sandbox/2` still does, because the mode `available`
- * relies on it. */
+ * relies on it.
+ *
+ * Likewise, a cluster that restores a backup, or waits for one, doesn't know
+ * yet which ids exist. */
 #include "base/err.h"
 #include "etf/term.h"
 #include "node/calls/internal.h"
+
+static bool is_not_found(struct bytes result)
+{
+    return term_is(term_untag(result, "error"), err_atom(ERR_NOT_FOUND));
+}
 
 bool absence_needs_log(const struct node *node, const struct api_request *api)
 {
@@ -24,6 +32,16 @@ bool absence_needs_log(const struct node *node, const struct api_request *api)
     return sandbox == NULL || sandbox->mode != SANDBOX_AVAILABLE;
 }
 
+bool absence_awaits_restore(const struct node *node,
+                            const struct api_request *api)
+{
+    return (mode_is_restoring(&node->machine) || node_awaits_restore(node)) &&
+           evicted_only_reads(api) &&
+           (api->type != API_SANDBOX || api->route != API_LOCAL) &&
+           buf_error(&node->result.term) == 0 &&
+           is_not_found(buf_bytes(&node->result.term));
+}
+
 bool absence_is_premature(const struct node *node,
                           const struct api_request *api)
 {
@@ -34,5 +52,5 @@ bool absence_is_premature(const struct node *node,
     }
     result = buf_bytes(&node->result.term);
     return (term_is_list(result) && term_count(result) == 0) ||
-           term_is(term_untag(result, "error"), err_atom(ERR_NOT_FOUND));
+           is_not_found(result);
 }

@@ -74,6 +74,11 @@ struct miss {
     request_step_fn *again;
 };
 
+bool evicted_only_reads(const struct api_request *api)
+{
+    return needs[api->type] == NEEDS_ENTRY || needs[api->type] == NEEDS_STATE;
+}
+
 /* Returns the id that a call is about; empty: none. */
 static struct bytes id_of(const struct node *node,
                           const struct api_request *api)

@@ -149,6 +149,9 @@ void forwards_decline(struct node *node, struct link *link, uint64_t number,
 /* absence.c: whether this call may not answer `[]` or `not_found` yet, and
  * whether node->result is such an answer. */
 bool absence_needs_log(const struct node *node, const struct api_request *api);
+/* The same for a result that says that an id is absent, during a restore. */
+bool absence_awaits_restore(const struct node *node,
+                            const struct api_request *api);
 bool absence_is_premature(const struct node *node,
                           const struct api_request *api);
 
@@ -224,6 +227,8 @@ bool evicted_holds(struct node *node, struct request *request,
 /* Before an answer. True: it was a doubtful `not_found`, and is discarded. */
 bool evicted_takes_back(struct node *node, struct request *request);
 void evicted_calls_tick(struct node *node);
+/* Returns whether a call reads one sandbox or its state. */
+bool evicted_only_reads(const struct api_request *api);
 
 /* lock_ids.c: returns whether a call is to fail with ERR_NOT_A_SANDBOX, by this
  * record, which may be NULL; or by the record in the registry. */

@@ -106,6 +106,8 @@ void request_finish(struct node *node, struct request *request)
     }
     if (absence_is_premature(node, &request->api)) {
         results_put_error_code(result_begin(node), ERR_NO_QUORUM);
+    } else if (absence_awaits_restore(node, &request->api)) {
+        results_put_error_code(result_begin(node), ERR_BUSY);
     }
     result = answer_result(node);
     if (request->entry != NULL) {
@@ -290,7 +292,8 @@ static void reply_as_told(struct node *node, struct link *link,
 static bool has_answer(struct node *node, const struct api_request *api)
 {
     return handler_answer(node, api, result_begin(node)) &&
-           !absence_is_premature(node, api);
+           !absence_is_premature(node, api) &&
+           !absence_awaits_restore(node, api);
 }
 
 /* Answers from memory without a request, as for most calls. False: not possible

@@ -384,6 +384,5 @@ void backups_restore_final(void)
     free_backup();
     world.is_restoring = false;
     world.is_spared = false;
-    history_end_restore();
     tally(TALLY_OF_RESTORES);
 }

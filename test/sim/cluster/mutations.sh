@@ -193,6 +193,9 @@ pins='rf=1 is_automatic=1 on_stop=0 members=5 workers=0 remove_member=30 stop=30
 try removal_misses_a_move "$unhealed|$lost" node/membership/replicas.c \
     ' + count_coming(node, id)' ''
 
+pins='restore=1 workers=0'
+try read_misses_a_restore "$lost" node/calls/absence.c 'mode_is_restoring(&node->machine) ||' ''
+
 pins='recover=1 is_automatic=1 voters=3 members=5'
 try standby_deletes_its_old_files 'old files deleted' node/states/set_aside.c \
     '(!is_own && !folder->was_alone)' false

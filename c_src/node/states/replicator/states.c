@@ -12,6 +12,7 @@
 #include "api/results.h"
 #include "base/ensure.h"
 #include "base/err.h"
+#include "command/backup_record.h"
 #include "etf/writer.h"
 #include "node/journal/recorder.h"
 #include "node/spans/spans.h"
@@ -445,6 +446,11 @@ static void read_state(struct node *node, struct request *request, bool is_own)
 
     if (sandbox == NULL) {
         request_fail(node, request, ERR_NOT_FOUND);
+        return;
+    }
+    /* Its state may be unwritten, and the restore may end before the answer. */
+    if (mode_is_restoring(&node->machine) && backup_is_importing(sandbox)) {
+        request_fail(node, request, ERR_BUSY);
         return;
     }
     read.created_epoch = sandbox->created_epoch;

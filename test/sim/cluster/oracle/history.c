@@ -14,7 +14,6 @@ static struct access accesses[ACCESSES_MAX];
 static size_t access_count;
 static const struct access *latest[IDS_MAX];
 static uint64_t moments;
-static uint64_t restored_moment; /* the last one of a restore */
 
 static struct {
     uint64_t moment; /* 0: there was no recovery */
@@ -65,18 +64,8 @@ bool history_may_be_lost(uint64_t number)
     return number <= recovery.access_count;
 }
 
-void history_end_restore(void)
-{
-    restored_moment = moments;
-}
-
-/* During a restore, a read finds only what was imported so far. */
 void history_end(struct access *access, enum access_outcome outcome)
 {
-    if (access->kind == ACCESS_READ && access->found == 0 &&
-        (world.is_restoring || access->begin <= restored_moment)) {
-        outcome = ACCESS_UNKNOWN;
-    }
     /* The answer of a member that was lost since. */
     if (access->is_start ? access->epoch <= oracle_recovered_epoch()
                          : history_may_be_lost(access->number)) {

@@ -119,7 +119,6 @@ bool history_may_be_lost(uint64_t number);
 void history_lose_survivor(size_t id);
 uint64_t history_moment(void);
 uint64_t history_next_moment(void); /* for an event without an access */
-void history_end_restore(void);
 /* Returns the newest write that was acknowledged until a moment, or NULL. */
 const struct access *history_newest_write(size_t id, uint64_t moment);
 /* Returns whether the state with this number is that of the write, or newer. */

@@ -490,10 +490,49 @@ static void a_restarted_member_claims_no_absence(void **state)
     }
 }
 
+static void assert_reads(struct fixture *f, struct remote *caller,
+                         const char *expected)
+{
+    static const char *const reads[][2] = {
+        {"state_replicator", "recover_state"},
+        {"state_replicator", "get_state"},
+        {"quorate", "sandbox"}};
+
+    for (size_t i = 0; i < sizeof(reads) / sizeof(reads[0]); i++) {
+        assert_string_equal(ask(f, caller, reads[i][0], reads[i][1], "[\"a\"]"),
+                            expected);
+    }
+}
+
+/* The backup may have that id. */
+static void no_id_is_absent_before_the_end_of_a_restore(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *caller;
+
+    fixture_set(f, 0, "await_restore", "true");
+    fixture_start(f, 0);
+    await(f, f->node->is_ready && f->node->machine.epoch_base != 0 &&
+                 f->node->machine.version == COMMAND_VERSION_MAX);
+    caller = fixture_connect(f, 0, "c@127.0.0.1", 0);
+    assert_reads(f, caller, "{error,busy}");
+    assert_string_equal(ask(f, caller, "backup_manager", "begin_restore",
+                            "[#{run => 1, name => \"b\", epoch => 1}]"),
+                        "ok");
+    assert_reads(f, caller, "{error,busy}");
+    assert_string_equal(ask(f, caller, "backup_manager", "end_restore",
+                            "[#{run => 1, sandboxes => 0, copies => 0}]"),
+                        "ok");
+    assert_reads(f, caller, "{error,not_found}");
+}
+
 int main(void)
 {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(
+            no_id_is_absent_before_the_end_of_a_restore, fixture_idle,
+            fixture_close),
         TEST(the_leaders_answer_is_given_once),
         TEST(a_late_answer_is_none),
         TEST(the_next_leader_is_asked),
