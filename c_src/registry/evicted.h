@@ -98,6 +98,14 @@ struct kept_search {
     uint64_t epoch;
 };
 
+enum { KEPT_KEEPERS_MAX = 32 }; /* more than a cluster has members */
+
+/* The kept states that name a member. */
+struct kept_keeper {
+    uint64_t member;
+    uint32_t count; /* 0: this place is free */
+};
+
 /* See kept_states.h. */
 struct kept_states {
     struct tree by_id; /* of struct kept_state */
@@ -106,7 +114,8 @@ struct kept_states {
     uint64_t cleared;  /* ... and such a bucket last cleared */
     struct kept_search searches[KEPT_SEARCHES_MAX];
     uint8_t search_count;
-    enum bucket_loss losses[EVICTED_BUCKETS]; /* on the members */
+    struct kept_keeper keepers[KEPT_KEEPERS_MAX]; /* in no order */
+    enum bucket_loss losses[EVICTED_BUCKETS];     /* on the members */
 };
 
 struct evicted {

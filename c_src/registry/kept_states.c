@@ -12,6 +12,47 @@ uint32_t kept_count(const struct registry *registry)
     return registry->evicted == NULL ? 0 : registry->evicted->kept.count;
 }
 
+/* Returns the place of a member, or else a free one, or KEPT_KEEPERS_MAX. */
+static size_t find_keeper(const struct kept_states *all, uint64_t member)
+{
+    size_t free_place = KEPT_KEEPERS_MAX;
+
+    for (size_t i = 0; i < KEPT_KEEPERS_MAX; i++) {
+        if (all->keepers[i].count == 0) {
+            free_place = i;
+        } else if (all->keepers[i].member == member) {
+            return i;
+        }
+    }
+    return free_place;
+}
+
+static void count_keepers(struct kept_states *all,
+                          const struct kept_state *kept, bool is_added)
+{
+    for (uint8_t i = 0; i < kept->count; i++) {
+        const size_t place = find_keeper(all, kept->replicas[i]);
+
+        if (place < KEPT_KEEPERS_MAX && is_added) {
+            all->keepers[place].member = kept->replicas[i];
+            all->keepers[place].count++;
+        } else if (place < KEPT_KEEPERS_MAX && all->keepers[place].count > 0) {
+            all->keepers[place].count--;
+        }
+    }
+}
+
+uint32_t kept_count_at(const struct registry *registry, uint64_t member)
+{
+    const size_t place = kept_count(registry) == 0
+                             ? KEPT_KEEPERS_MAX
+                             : find_keeper(&registry->evicted->kept, member);
+
+    return place < KEPT_KEEPERS_MAX
+               ? registry->evicted->kept.keepers[place].count
+               : 0;
+}
+
 struct kept_state *kept_state(const struct registry *registry, struct bytes id)
 {
     struct kept_state *kept =
@@ -64,6 +105,7 @@ static int add_new(struct kept_states *all, const struct kept_state *found)
     kept->id = bytes_copy_to(&room, found->id);
     tree_add(&all->by_id, kept);
     all->count++;
+    count_keepers(all, kept, true);
     return 0;
 }
 
@@ -78,12 +120,14 @@ int kept_add(struct registry *registry, const struct kept_state *found)
     if (!kept_is_news(registry, found)) {
         return 0;
     }
+    count_keepers(&registry->evicted->kept, kept, false);
     if (is_newer(found, kept)) {
         kept->epoch = found->epoch;
         kept->seq = found->seq;
         kept->count = 0;
     }
     kept->replicas[kept->count++] = found->replicas[0];
+    count_keepers(&registry->evicted->kept, kept, true);
     return 0;
 }
 
@@ -92,6 +136,7 @@ void kept_drop(struct registry *registry, struct bytes id)
     struct kept_state *kept = kept_state(registry, id);
 
     if (kept != NULL) {
+        count_keepers(&registry->evicted->kept, kept, false);
         tree_remove(&registry->evicted->kept.by_id, kept);
         registry->evicted->kept.count--;
         mem_free(kept);
@@ -162,6 +207,22 @@ bool kept_is_unsearched(const struct evicted *evicted, uint32_t bucket,
 }
 
 /* --- Buckets -------------------------------------------------------------- */
+
+/* A set keeps its `recovered` while any bucket is unsound. */
+uint32_t kept_count_unrecovered(const struct registry *registry)
+{
+    const struct evicted *evicted = registry->evicted;
+
+    if (evicted == NULL || evicted->unsound[ENTRIES_MEMBERS] == 0) {
+        return 0;
+    }
+    for (uint32_t i = 0; i < evicted->set_count; i++) {
+        if (evicted->sets[i].recovered != 0) {
+            return evicted->unsound[ENTRIES_MEMBERS];
+        }
+    }
+    return 0;
+}
 
 bool kept_precedes_loss(const struct evicted *evicted, uint32_t bucket,
                         uint64_t epoch)

@@ -29,6 +29,11 @@ struct kept_state {
 };
 
 uint32_t kept_count(const struct registry *registry);
+uint32_t kept_count_at(const struct registry *registry, uint64_t member);
+
+/* Counts the buckets on the members that a recovery has left unchecked or
+ * lost. */
+uint32_t kept_count_unrecovered(const struct registry *registry);
 
 /* These return NULL if there is none. */
 struct kept_state *kept_state(const struct registry *registry, struct bytes id);

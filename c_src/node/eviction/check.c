@@ -16,6 +16,7 @@
  * salvage, brings back what it can. It is repeated if more entries disappear
  * before the CLEAR. */
 #include "base/ensure.h"
+#include "command/without_entry.h"
 #include "node/eviction/internal.h"
 #include "registry/kept_states.h"
 
@@ -273,7 +274,7 @@ static bool may_have_only_copy(const struct evicted *evicted, uint64_t member)
 /* Returns whether the clearing of buckets waits for this member's search. A
  * member that is down is awaited only if it may have the only copy of a state.
  * An operator gives it up by removing it, or by `quorate recover states`, after
- * which it is no holder. */
+ * which it is no holder. A recovered member that has left is awaited too. */
 bool eviction_awaits_search(const struct node *node,
                             const struct member *member)
 {
@@ -283,6 +284,12 @@ bool eviction_awaits_search(const struct node *node,
         membership_roles(consensus_membership(node), member->id) == 0 ||
         !kept_has_accepted(evicted)) {
         return false;
+    }
+    if (without_entry_unlisted(&node->machine, member->id) > 0 &&
+        (evicted_set_has(&evicted->holders, member->id) ||
+         membership_roles(consensus_membership(node), member->id) ==
+             ROLE_LEARNER)) {
+        return true;
     }
     return member == node->self || member->is_up ||
            (evicted_set_has(&evicted->holders, member->id) &&

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Which members the states of sandboxes still need. */
+#include "command/without_entry.h"
 #include "node/membership/internal.h"
 #include "registry/evicted.h"
 
@@ -110,6 +111,19 @@ static uint64_t count_inherited(const struct node *node, uint64_t id)
     return count;
 }
 
+/* An accepted loss waits for the search of a member that is down, until an
+ * operator gives that member up by removing it. */
+static uint64_t count_without_entry(const struct node *node, uint64_t id)
+{
+    const struct member *member = members_by_id(&node->members, id);
+    const uint64_t count = without_entry_count(&node->machine, id);
+
+    return count > 0 && (member == NULL || !member->is_up) &&
+                   kept_has_accepted(node->machine.registry.evicted)
+               ? 0
+               : count;
+}
+
 /* A voter that is silent may have lost its disk. */
 uint64_t replicas_count_blocking(const struct node *node)
 {
@@ -119,7 +133,7 @@ uint64_t replicas_count_blocking(const struct node *node)
         change->kind == MEMBER_CHANGE_REMOVE ? change->began_ms : 0;
 
     return count_needing(node, id, since_ms) + count_coming(node, id) +
-           count_inherited(node, id);
+           count_inherited(node, id) + count_without_entry(node, id);
 }
 
 /* Only the leader knows of a removal, but a follower chooses the replicas when

@@ -6,6 +6,7 @@
  * sights.c says how long each member has been reachable or not. A new leader
  * restarts the count of how long a successor has been healthy. */
 #include "base/ensure.h"
+#include "command/without_entry.h"
 #include "node/membership/internal.h"
 #include "registry/evicted.h"
 #include "registry/replica_sets.h"
@@ -205,7 +206,8 @@ static void judge(struct node *node, const struct voter_plan_settings *settings,
     member->since_ms = (uint32_t)(node->now_ms - sight->since_ms);
     member->has_log = consensus_has_log(node, id, voters->committed);
     member->is_named = registry_states_at(&node->machine.registry, id) > 0 ||
-                       replica_group_has(&holders, id);
+                       replica_group_has(&holders, id) ||
+                       without_entry_count(&node->machine, id) > 0;
     if (voter_plan_is_lost(settings, member) && is_voter && !sight->is_lost &&
         !member->is_leaving) {
         log_line(LOG_WARN, "voter_lost", "member=%s silent_ms=%u",

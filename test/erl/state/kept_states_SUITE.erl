@@ -20,6 +20,7 @@ all() ->
     [an_older_file_of_entries_deletes_nothing, an_accepted_loss_deletes_nothing,
      a_lock_takes_no_state_of_a_server,
      a_recovery_deletes_nothing, deletions_reach_a_member_that_was_away,
+     a_leaver_takes_no_state_without_an_entry_along,
      a_snapshot_hides_no_deletion, an_evicted_successor_hides_no_deletion].
 
 init_per_testcase(Case, Config) ->
@@ -144,6 +145,25 @@ a_recovery_deletes_nothing(Config) ->
     Adopt = ct_evicting:remedy(Next, C, states_without_entry, "recover evicted --adopt"),
     ?assertMatch({0, _, _}, Adopt(#{})),
     ?assertEqual([1], lists:usort(read(Next, Old ++ New))).
+
+%% The members that join later can't copy such a state.
+a_leaver_takes_no_state_without_an_entry_along(Config) ->
+    {#{context := Context, worker := Worker} = T, [A], [B, C, D | _]} =
+        ct_evicting:cluster(Config, 1, ["--voters", "3"]),
+    ok = quorate_ct:load(Worker, [?MODULE]),
+    Ids = fill(T, [3], 3),
+    lose_entries(T, [A]),
+    accept_loss(T, A),
+    [ct_evicting:join(T, Member, A) || Member <- [B, C, D]],
+    ?awaitMatch(#{members_up := 4}, status(T, A)),
+    ?awaitMatch([_, _, _], [M || #{standing := voter} = M <- ask(T, A, {quorate, members}, [])]),
+    ?assertEqual(75, quorate_ct:stop_member(Context, A, "TERM")),
+    ?assertNotMatch({0, _, _}, cli(T, B, ["wait", "--for", "replicas", "--timeout", "2"])),
+    start(T, A),
+    ?awaitMatch({0, _, _}, cli(T, B, ["recover", "evicted", "--adopt"])),
+    ct_evicting:complete(T, B),
+    kill(T, A),
+    ?awaitMatch([1], lists:usort(read(T, Ids))).
 
 %% It gets a snapshot in place of the erasure and the removals.
 deletions_reach_a_member_that_was_away(Config) ->

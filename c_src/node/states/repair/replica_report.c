@@ -10,6 +10,7 @@
  *   complete     if all its replicas are up to date, on members that stay
  *   waiting      otherwise: for a move, a disk, or a replica to catch up */
 #include "base/ensure.h"
+#include "command/without_entry.h"
 #include "etf/build.h"
 #include "node/states/evicted/evicted.h"
 #include "node/states/repair/repair.h"
@@ -48,6 +49,23 @@ static bool has_failed_disk(const struct node *node,
         }
     }
     return false;
+}
+
+/* States without an entry get no further replicas, until an operator adopts
+ * them. The only member has nobody to copy them to. */
+static uint64_t count_without_entry(const struct node *node, uint64_t member)
+{
+    uint64_t most = 0;
+
+    for (uint32_t i = 0; node->members.count > 1 && i < node->members.count;
+         i++) {
+        const uint64_t id = members_at(&node->members, i)->id;
+
+        if (member == 0 || member == id) {
+            most = u64_max(most, without_entry_count(&node->machine, id));
+        }
+    }
+    return most;
 }
 
 /* Counts the states that `member` stores; 0: all states. */
@@ -105,6 +123,9 @@ struct replica_sets_report replica_sets_report(const struct node *node,
     awaiting = u64_min(report.complete,
                        u64_minus(awaiting, report.states - report.complete));
     report.complete -= awaiting;
+    report.waiting += awaiting;
+    awaiting = count_without_entry(node, member);
+    report.states += awaiting;
     report.waiting += awaiting;
     return report;
 }

@@ -7,6 +7,7 @@
  * The registry counts the states by groups with the same replicas, so nothing
  * here looks at single states. A member stays if it is connected and not
  * stopping. PostgreSQL appears as the one replica DATABASE_REPLICA. */
+#include "command/without_entry.h"
 #include "node/membership/membership.h"
 #include "node/states/disk/disk.h"
 #include "node/states/sets/sets.h"
@@ -168,7 +169,10 @@ struct replica_sets_dependents replica_sets_dependents(const struct node *node)
         &node->machine.registry.replica_sets;
     const struct replica_group holders =
         evicted_holders_group(&node->machine.registry);
-    struct replica_sets_dependents dependents = {0};
+    const uint64_t without_entry =
+        without_entry_count(&node->machine, node->self->id);
+    struct replica_sets_dependents dependents = {.to_move = without_entry,
+                                                 .needed = without_entry};
 
     for (uint32_t i = 0; i < replica_sets->count; i++) {
         const struct replica_group *set = &replica_sets->sets[i];

@@ -343,14 +343,3 @@ void history_recover(const struct command_machine *machine,
     recovery.access_count = access_count;
     world.is_recovered = true;
 }
-
-void history_lose_survivor(size_t id)
-{
-    FOREACH_ACCESS (each) {
-        if (each->id == id && each->outcome == ACCESS_DONE &&
-            !recovery.is_kept[id] && history_may_be_lost(each->number)) {
-            each->outcome = ACCESS_UNKNOWN;
-            each->end = UINT64_MAX;
-        }
-    }
-}

@@ -115,8 +115,6 @@ void history_recover(const struct command_machine *machine,
 void history_check_loss(size_t id);
 /* Returns whether a recovery came after this write. */
 bool history_may_be_lost(uint64_t number);
-/* The only disk with the recovered state of an evicted id has left. */
-void history_lose_survivor(size_t id);
 uint64_t history_moment(void);
 uint64_t history_next_moment(void); /* for an event without an access */
 /* Returns the newest write that was acknowledged until a moment, or NULL. */

@@ -167,37 +167,11 @@ static void trace_set(const struct node *node, size_t id)
     buf_close(&text);
 }
 
-/* recovery.md: states without an entry aren't "re-replicated, so deal with
- * them before you replace a member". */
-static void follow_survivor(const struct node *node)
-{
-    static uint64_t survivor;
-    const uint64_t epoch =
-        command_epoch(&node->machine, node->machine.applied_index);
-
-    survivor = survivor != 0 ? survivor : node->self->id;
-    if ((membership_roles(consensus_membership(node), survivor) & ROLE_VOTER) !=
-        0) {
-        return;
-    }
-    for (size_t id = 0; id < id_count(); id++) {
-        const enum presence presence = registry_presence(
-            &node->machine.registry, bytes_of_string(id_name(id)), epoch);
-
-        if (presence == PRESENCE_LOST || presence == PRESENCE_KEPT) {
-            history_lose_survivor(id);
-        }
-    }
-}
-
 void replicas_follow_log(const struct node *node)
 {
     const struct registry *registry = &node->machine.registry;
     const bool are_evicted_moving = evicted_is_moving(registry);
 
-    if (world.is_recovered) {
-        follow_survivor(node);
-    }
     for (size_t id = 0; id < id_count(); id++) {
         struct replica_set set;
 
