@@ -278,6 +278,14 @@ static void report(struct node *node, const struct remains *remains)
                  "hold the only copy; keep it, and start this member on it "
                  "again\"",
                  needed, dir);
+    } else if (member_leaves(node->self) && !node->is_ready &&
+               !membership_is_waiting(node) && !membership_is_spare(node) &&
+               !states_store_is_empty(node)) {
+        log_line(LOG_WARN, "disk_needed",
+                 "states=0 why=\"this member has not caught up with the log, "
+                 "so it can't count the states that need it, and %s may hold "
+                 "the only copy; keep it, and start this member on it again\"",
+                 dir);
     }
 }
 

@@ -195,6 +195,7 @@ void caller_send(struct caller *caller, uint32_t patience_ms,
     caller->function = function;
     caller->number = ++call_count;
     caller->is_waiting = true;
+    caller->sent_ms = world.now_ms;
     caller->give_up_ms = world.now_ms + (peer != NULL ? patience_ms : DIAL_MS);
     trace_term(arguments, "%s sends call %u to %s: %s", host->name,
                caller->number, member->name, function);
@@ -251,11 +252,15 @@ bool caller_is_unclear(const struct caller *caller)
            caller_got(caller, "{error,busy}");
 }
 
+/* Each error needs its own kind of fault, at the time of the call. */
 bool caller_lacks_disks(const struct caller *caller)
 {
-    return world.has_disk_faults && (caller_got(caller, "{error,no_space}") ||
-                                     caller_got(caller, "{error,io}") ||
-                                     caller_got(caller, "{error,corrupt}"));
+    return (caller_got(caller, "{error,no_space}") &&
+            world_has_felt(world.full_until_ms, caller->sent_ms)) ||
+           (caller_got(caller, "{error,io}") &&
+            world_has_felt(world.failing_until_ms, caller->sent_ms)) ||
+           (caller_got(caller, "{error,corrupt}") &&
+            world_has_felt(world.damaged_until_ms, caller->sent_ms));
 }
 
 void caller_require(const struct caller *caller, bool is_expected)

@@ -163,7 +163,7 @@ void damage_member(struct host *host, bool flips, uint32_t down_ms)
 {
     if (take_copy(host)) {
         world.is_fragile = true;
-        world.has_disk_faults = true;
+        world.damaged_until_ms = NEVER;
         member_crash(host, down_ms);
         world.current = &world.observer;
         (flips ? flip_bit : go_back)(host);
@@ -172,6 +172,7 @@ void damage_member(struct host *host, bool flips, uint32_t down_ms)
         world_pass(down_ms + OBSERVED_MS);
         operator_repair(host);
         world.is_fragile = false;
+        world.damaged_until_ms = world.now_ms;
     }
     disk_remove_tree(copy_dir);
 }

@@ -300,15 +300,12 @@ static void write_unowned(struct holder *holder)
 }
 
 /* The promises of an interrupted seal could block reads, so no lock may expire
- * before its epoch is in the version of the state. It does if the disks refuse
- * the seal, or it could stay held indefinitely (node/locks/expiry.c). */
+ * before its epoch is in the version of the state. */
 static void was_read(struct holder *holder)
 {
     const struct bytes answer = buf_bytes(&holder->caller->answer);
-    const uint64_t refusals = world.outcome->tallies[TALLY_OF_FULL_DISKS] +
-                              world.outcome->tallies[TALLY_OF_DISK_ERRORS];
 
-    if (got(holder, "{ok,") && refusals == 0 &&
+    if (got(holder, "{ok,") &&
         term_u64(term_at(term_at(answer, 2), 0)) < holder->expired) {
         world_fail("expiry without a seal",
                    "epoch %" PRIu64 " of '%s' has expired without its seal",

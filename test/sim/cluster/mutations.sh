@@ -165,6 +165,8 @@ try removal_misses_an_ended_link 'signal|assert' node/membership/directory.c \
 pins='is_automatic=1 on_stop=0 members=3 workers=0 stop=30 orphan=30'
 try leaver_ignores_a_crashed_node 'leaver takes a state along' node/shutdown.c \
     '!member_stays(member) &&' '!member->is_up && (member->flags & MEMBER_STOPPING) == 0 &&'
+try leaver_without_its_log_is_silent 'leaver takes a state along' node/shutdown.c \
+    '!states_store_is_empty(node)' false
 pins='workers=4'
 unserved="$unhealed|unsettled|lease"
 # A worker that is told of the move attaches again, which would hide this bug.

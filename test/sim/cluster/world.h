@@ -26,6 +26,7 @@
 
 #include "base/attr.h"
 #include "base/buf.h"
+#include "base/numbers.h"
 #include "base/rng.h"
 #include "dist/inbox.h"
 #include "node/shared/node.h"
@@ -118,9 +119,12 @@ struct world {
     bool is_private; /* only the operator reaches the members */
     bool is_restoring;
     bool is_recovered;
-    bool has_disk_faults; /* so far */
-    bool is_fragile;      /* a member is damaged, so none is stopped */
-    bool is_spared;       /* the faults of the plan are dropped */
+    /* The end of the last fault of each kind on any disk; 0: there was none. */
+    uint64_t full_until_ms;
+    uint64_t failing_until_ms;
+    uint64_t damaged_until_ms;
+    bool is_fragile; /* a member is damaged, so none is stopped */
+    bool is_spared;  /* the faults of the plan are dropped */
     struct host hosts[HOSTS];
     struct host observer; /* the oracle, when it runs code of the product */
     struct host *current; /* whose code runs */
@@ -129,6 +133,14 @@ struct world {
 extern struct world world;
 
 /* --- world.c -------------------------------------------------------------- */
+
+/* Returns whether a disk fault with this end may have had an effect since. */
+static inline bool world_has_felt(uint64_t until_ms, uint64_t since_ms)
+{
+    constexpr uint64_t AFTERMATH_MS = 3000; /* until a store tries again */
+
+    return until_ms != 0 && u64_minus(since_ms, AFTERMATH_MS) < until_ms;
+}
 
 void world_begin(const struct plan *plan, struct outcome *outcome);
 /* Each host, link and disk has a stream of its own, so that a fault that is
@@ -244,6 +256,7 @@ struct caller {
     const char *function; /* of its last call */
     uint32_t number;      /* the same */
     bool is_waiting;
+    uint64_t sent_ms;
     uint64_t give_up_ms;
     struct buf answer; /* as a term; empty: none came */
     struct buf text;   /* the same as text, or "no answer" */

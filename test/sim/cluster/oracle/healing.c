@@ -193,12 +193,11 @@ static bool is_exempt(struct bytes finding, uint32_t voters)
     return bytes_is(finding, "zone_has_majority") && !can_spread(voters);
 }
 
-static struct fault_left find_finding(struct host *leader)
+static struct fault_left find_finding(struct host *host, uint32_t voters)
 {
     static char rule[TEXT_SIZE];
-    const uint32_t voters = consensus_membership(leader->node)->voter_count;
     const struct caller *caller =
-        operator_ask(leader, "health_checker:perform_health_check", "[]");
+        operator_ask(host, "health_checker:perform_health_check", "[]");
     const struct bytes report = buf_bytes(&caller->answer);
     const char *text = (const char *)caller->text.data;
 
@@ -216,6 +215,21 @@ static struct fault_left find_finding(struct host *leader)
         }
     }
     return (struct fault_left){NULL, NULL};
+}
+
+/* Each member has a report of its own. Time passes between them. */
+static struct fault_left find_any_finding(const struct node *leader)
+{
+    const struct membership now = *consensus_membership(leader);
+    struct fault_left left = {NULL, NULL};
+
+    FOREACH_MEMBER_HOST (host) {
+        if (left.rule == NULL && host->node != NULL &&
+            membership_roles(&now, host->member_id) != 0) {
+            left = find_finding(host, now.voter_count);
+        }
+    }
+    return left;
 }
 
 /* --- All of it ------------------------------------------------------------ */
@@ -272,7 +286,7 @@ static struct fault_left find_fault(void)
 
     left = work.rule != NULL ? work : left;
     if (left.rule == NULL) {
-        left = find_finding(members_settled_leader());
+        left = find_any_finding(members_settled_leader()->node);
     }
     if (left.rule == NULL) {
         left = find_open_work(); /* time has passed */

@@ -13,10 +13,11 @@ enum { HOLDINGS_MAX = 4096 };
 
 struct holding {
     uint64_t epoch;
+    uint64_t began_ms;
     uint64_t promised_ms;
-    uint64_t ended_ms;      /* 0: not yet */
-    bool is_released;       /* somebody has asked for that */
-    bool is_of_old_cluster; /* a recovery may have lost its seal */
+    uint64_t ended_ms;  /* 0: not yet */
+    bool is_released;   /* somebody has asked for that */
+    bool may_lack_seal; /* after a recovery, or if disks have refused it */
 };
 
 static struct {
@@ -34,6 +35,7 @@ static struct holding *holding_of(size_t id, uint64_t epoch)
     }
     ensure(locks[id].count < HOLDINGS_MAX);
     locks[id].all[locks[id].count].epoch = epoch;
+    locks[id].all[locks[id].count].began_ms = world.now_ms;
     return &locks[id].all[locks[id].count++];
 }
 
@@ -57,6 +59,10 @@ static void end_locks(size_t id, uint64_t last_epoch)
 
         if (holding->ended_ms == 0 && holding->epoch <= last_epoch) {
             holding->ended_ms = world.now_ms;
+            /* Or the lock could stay held for ever (node/locks/expiry.c). */
+            holding->may_lack_seal |= world_has_felt(
+                u64_max(world.full_until_ms, world.failing_until_ms),
+                holding->began_ms);
             if (holding->promised_ms != 0 && !holding->is_released) {
                 tally(TALLY_OF_EXPIRIES);
             }
@@ -87,7 +93,7 @@ uint64_t promises_last_expired(size_t id)
         const struct holding *holding = &locks[id].all[i];
 
         if (holding->ended_ms != 0 && !holding->is_released &&
-            !holding->is_of_old_cluster) {
+            !holding->may_lack_seal) {
             epoch = u64_max(epoch, holding->epoch);
         }
     }
@@ -125,7 +131,7 @@ void promises_end_cluster(void)
     for (size_t id = 0; id < IDS_MAX; id++) {
         locks[id].locked = 0;
         for (size_t i = 0; i < locks[id].count; i++) {
-            locks[id].all[i].is_of_old_cluster = true;
+            locks[id].all[i].may_lack_seal = true;
         }
     }
 }

@@ -24,7 +24,7 @@ static struct process {
     uint64_t compared_index;
     bool has_passed_gate;
     bool was_stopped;
-    bool has_company;   /* another member was stopped during its stop */
+    bool has_company;   /* all members that ran were stopping with it */
     bool was_needed;    /* during its stop */
     bool is_last;       /* it says that it has the only copy */
     bool asks_for_disk; /* its last words say that its disk must be kept */
@@ -220,16 +220,35 @@ static void watch_gate(const struct host *leader)
 
 void oracle_stopped(const struct host *host)
 {
-    struct process *process = &processes[host_index(host)];
+    size_t stopping = 0;
 
-    process->was_stopped = true;
-    FOREACH_MEMBER_HOST (other) {
-        if (other != host && other->node != NULL &&
-            processes[host_index(other)].was_stopped) {
-            process->has_company = true;
-            processes[host_index(other)].has_company = true;
+    processes[host_index(host)].was_stopped = true;
+    FOREACH_MEMBER_HOST (each) {
+        if (each->node == NULL) {
+            continue;
+        }
+        if (processes[host_index(each)].was_stopped) {
+            stopping++;
+        } else if (membership_roles(consensus_membership(host->node),
+                                    each->member_id) != 0) {
+            return;
         }
     }
+    FOREACH_MEMBER_HOST (each) {
+        processes[host_index(each)].has_company |= stopping > 1;
+    }
+}
+
+/* Returns the member that has applied the most. */
+static const struct node *newest_beside(const struct node *node)
+{
+    FOREACH_MEMBER_HOST (each) {
+        if (each->node != NULL && consensus_applied_epoch(each->node) >
+                                      consensus_applied_epoch(node)) {
+            node = each->node;
+        }
+    }
+    return node;
 }
 
 /* The exceptions are in docs/operations/members.md: nothing is handed over with
@@ -243,13 +262,14 @@ void oracle_exits(const struct host *host)
 
     if (node->exit_code != 0 || node->begins_anew || !process->was_stopped ||
         node->lifecycle->shutdown.is_orphan || !member_leaves(node->self) ||
-        (node->self->flags & MEMBER_KEEPS_SIZE) != 0 || process->has_company ||
+        (node->self->flags & MEMBER_KEEPS_SIZE) != 0 ||
         (process->asks_for_disk &&
-         !(process->was_needed && consensus_has_quorum(node))) ||
-        process->is_last || node->machine.applied_index < applied_index) {
+         (process->has_company ||
+          !(process->was_needed && consensus_has_quorum(node)))) ||
+        process->is_last) {
         return;
     }
-    dependent = replicas_find_dependent(node, host);
+    dependent = replicas_find_dependent(newest_beside(node), host);
     if (dependent != NULL) {
         world_fail("leaver takes a state along", "%s", dependent);
     }

@@ -12,7 +12,7 @@ void disk_fill(struct disk *disk, uint32_t for_ms)
 {
     disk->full_until_ms = world.now_ms + for_ms;
     delays_excuse(for_ms);
-    world.has_disk_faults = true;
+    world.full_until_ms = u64_max(world.full_until_ms, disk->full_until_ms);
 }
 
 void disk_fail(struct disk *disk, uint32_t for_ms, enum disk_failure failure)
@@ -20,7 +20,8 @@ void disk_fail(struct disk *disk, uint32_t for_ms, enum disk_failure failure)
     disk->failing_until_ms = world.now_ms + for_ms;
     disk->failure = failure;
     delays_excuse(for_ms);
-    world.has_disk_faults = true;
+    world.failing_until_ms =
+        u64_max(world.failing_until_ms, disk->failing_until_ms);
 }
 
 bool disk_is_full(const struct disk *disk)
