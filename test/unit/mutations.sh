@@ -249,6 +249,12 @@ try waiter_is_overtaken c_src/node/locks/taking.c 's/|| queues_have_earlier(node
     node/locks/queues_test a_call_without_wait_does_not_overtake
 try cancel_stays_at_the_member c_src/node/calls/long_polls.c 's/request->passed_to != 0/false/' \
     node/locks/queues_test waiters_that_are_gone_leave_the_queue
+try leaving_waiter_wakes_nobody c_src/node/locks/queues.c 's/if (was_first) {/if (was_first \&\& false) {/' \
+    node/locks/queues_test a_waiter_that_leaves_passes_its_turn_on
+try lock_with_a_state_stays_ephemeral c_src/command/command_locks.c 's/taken.is_ephemeral = false;//' \
+    command/command_lock_restores_test a_lock_that_receives_a_state_is_no_longer_ephemeral
+try silent_member_is_healthy c_src/node/monitoring/gates.c 's/!has_heard_all(node)/& \&\& false/' \
+    node/status_test a_stop_is_a_risk_until_each_member_has_reported
 try old_waiter_keeps_its_id c_src/node/locks/taking.c 's/if (has_outlived_id/if (false \&\& has_outlived_id/' \
     node/locks/queues_test an_old_waiter_gets_its_turn
 try merge_seals_the_holders_epoch c_src/node/merging/export.c 's/sandbox->epoch + 1/0/' \

@@ -300,7 +300,7 @@ static void an_entry_grants_an_ephemeral_id_once(void **state)
     assert_err(run_same_entry(f, ephemeral_of("s", SELF)), ERR_BUSY);
 }
 
-static void bring_ephemeral(struct fixture *f, const char *id)
+static void bring_marked(struct fixture *f, const char *id, bool has_run)
 {
     const struct lock_option option = {.ttl_ms = LOCK_TTL_MS_MAX,
                                        .holder = lock_stand_in(true),
@@ -316,10 +316,16 @@ static void bring_ephemeral(struct fixture *f, const char *id)
     command.merge.spec = lock_spec();
     command.merge.options = buf_bytes(&options);
     command.merge.about = text("j");
+    command.merge.has_run = has_run;
     command.replica_count = 1;
     command.replicas[0] = SELF;
     assert_ok(run(f, command));
     buf_close(&options);
+}
+
+static void bring_ephemeral(struct fixture *f, const char *id)
+{
+    bring_marked(f, id, false);
 }
 
 static void a_merge_keeps_every_state(void **state)
@@ -341,6 +347,23 @@ static void a_merge_keeps_every_state(void **state)
     assert_true(vanishes(f, "new"));
     assert_false(vanishes(f, "our state"));
     assert_false(vanishes(f, "their state"));
+}
+
+/* Otherwise its release would delete that state. */
+static void a_lock_that_receives_a_state_is_no_longer_ephemeral(void **state)
+{
+    struct fixture *f = *state;
+
+    assert_ok(run(f, ephemeral_of("ours", SELF)));
+    bring_marked(f, "ours", true);
+    bring_marked(f, "new", true);
+    assert_ok(run(f, admit_of(2, SOURCE_EPOCH)));
+    assert_false(lock_is_ephemeral(sandbox_of(f, "ours")));
+    assert_false(lock_is_ephemeral(sandbox_of(f, "new")));
+    assert_ok(restored(f, "ours"));
+    assert_ok(restored(f, "new"));
+    assert_false(vanishes(f, "ours"));
+    assert_false(vanishes(f, "new"));
 }
 
 static void a_merging_source_keeps_its_records(void **state)
@@ -420,6 +443,7 @@ int main(void)
         TEST_9(only_an_absent_id_becomes_ephemeral),
         TEST_9(an_entry_grants_an_ephemeral_id_once),
         TEST_9(a_merge_keeps_every_state),
+        TEST_9(a_lock_that_receives_a_state_is_no_longer_ephemeral),
         TEST_9(a_merging_source_keeps_its_records),
         TEST_9(a_recovery_removes_ephemeral_locks),
         TEST(version_8_has_no_ephemeral_lock),

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  * How a member says it is, with a majority and without. */
 #include "node/consensus/consensus.h"
+#include "node/monitoring/internal.h"
+#include "node/monitoring/monitoring.h"
 #include "unit/node/fixture.h"
 
 #include <stdio.h>
@@ -86,6 +88,40 @@ static void a_token_needs_as_many_as_are_asked_for(void **state)
         "{error,{too_few_members,1}}");
 }
 
+static bool has_stop_risk(struct node *node, const char *text)
+{
+    struct buf why;
+    bool has_it;
+
+    buf_init(&why, FIXTURE_TEXT_MAX);
+    monitoring_explain_stop_risk(node, &why);
+    buf_put_u8(&why, 0);
+    has_it = strstr((const char *)why.data, text) != NULL;
+    buf_close(&why);
+    return has_it;
+}
+
+/* That member may know a reason not to stop the next one. */
+static void a_stop_is_a_risk_until_each_member_has_reported(void **state)
+{
+    struct fixture *f = *state;
+    struct node *leader;
+
+    fixture_start(f, 0);
+    fixture_start(f, 1);
+    leader = fixture_leader(f);
+    await(f,
+          members_up(&leader->members) == 2 && !has_stop_risk(leader, "it "));
+    fixture_start(f, 2);
+    await(f, members_up(&leader->members) == 3);
+    /* As on a new link, however soon the first report has followed. */
+    for (uint32_t i = 0; i < leader->members.count; i++) {
+        neighbours_member_up(leader, members_at(&leader->members, i));
+    }
+    assert_true(has_stop_risk(leader, "yet to hear the health"));
+    await(f, !has_stop_risk(leader, "yet to hear the health"));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -99,6 +135,9 @@ int main(void)
                                         fixture_close),
         cmocka_unit_test_setup_teardown(a_token_needs_as_many_as_are_asked_for,
                                         fixture_alone, fixture_close),
+        cmocka_unit_test_setup_teardown(
+            a_stop_is_a_risk_until_each_member_has_reported, fixture_three,
+            fixture_close),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -129,6 +129,29 @@ static void waiters_that_are_gone_leave_the_queue(void **state)
     }
 }
 
+/* The end of the lock has woken only the first waiter. */
+static void a_waiter_that_leaves_passes_its_turn_on(void **state)
+{
+    const struct three t = three_start(*state);
+    const struct command unlock = {
+        .type = COMMAND_UNLOCK, .id = bytes_of_string("x"), .epoch = hold(&t)};
+    struct request *first;
+    size_t position = 0;
+    uint32_t second;
+
+    (void)join(&t, 0);
+    first = requests_next(t.leader, &position);
+    second = join(&t, 1);
+    /* The first waiter is busy with a step of its own, which then fails. */
+    queues_wake_first(t.leader, unlock.id);
+    list_remove(&first->queue);
+    consensus_submit(t.leader, &unlock);
+    await(t.f, t.leader->machine.registry.locks.count == 0);
+    request_fail(t.leader, first, ERR_NO_QUORUM);
+    assert_false(list_is_empty(&t.leader->locks->woken));
+    assert_true(await_grant(&t, 1, second) > unlock.epoch);
+}
+
 /* Its link stays open, but it no longer listens to the leader. */
 static void waiters_of_a_removed_member_leave_the_queue(void **state)
 {
@@ -247,6 +270,7 @@ int main(void)
         TEST(a_wait_that_runs_out_has_no_effect),
         TEST(a_wait_that_runs_out_is_not_slow),
         TEST(waiters_that_are_gone_leave_the_queue),
+        TEST(a_waiter_that_leaves_passes_its_turn_on),
         TEST(waiters_of_a_removed_member_leave_the_queue),
         TEST(a_new_leader_takes_over_the_waiters),
         TEST(an_old_waiter_gets_its_turn),
