@@ -66,6 +66,10 @@ init(Test, Node) ->
 
 loop(#{test := Test, node := Node, tells_keepalives := Tells} = State) ->
     receive
+        {quorate, 1, calls, Calls} ->
+            _ = [self() ! {'$gen_call', From, binary_to_term(Call)}
+                 || {From, Call} <- Calls, is_binary(Call)],
+            loop(State);
         {quorate, 1, Kind, Body} ->
             case Kind of
                 keepalive when not Tells -> ok;

@@ -9,7 +9,7 @@
  *   VERIFIED_...    the same two, shown by the entries of a sound bucket
  *   ERASED          an operator has erased a kept state
  *   SWEPT           the registry lacks the key, or has a later sandbox
- * (sweep.c) SUPERSEDED      an entry shows a later sandbox, which is evicted
+ *   SUPERSEDED      an entry shows a later sandbox, which is evicted
  *
  * A deletion covers only what was stored up to the epoch `until`, and so spares
  * a later sandbox with the same id. */
