@@ -18,7 +18,7 @@ groups() ->
       [two_of_three_grant_a_lock, old_data_opens_with_a_dead_member, a_hold_ends_the_member,
        a_lone_member_writes_nothing, a_released_hold_does_not_count, the_missing_member_is_named,
        the_missing_member_may_be_new, a_node_without_a_volume_meets_a_hold,
-       a_member_without_a_volume_names_the_missing_one]}].
+       a_member_without_a_volume_names_the_missing_one, a_survivor_has_missed_the_raise]}].
 
 init_per_testcase(Case, Config) ->
     Context = quorate_ct:start(Case),
@@ -134,6 +134,21 @@ a_member_without_a_volume_names_the_missing_one(Config) ->
                             ["--join", Join, "--voters", "3"]),
     ok = exits(Config, New, atom_to_list(Missing)),
     ?assertMatch([_, _, _], ask(Config, A, {quorate, members}, [])).
+
+%% Its directory is as after `prepare', when the other members commit the raise without it. They
+%% may have granted locks since, which a recovery has to outwait.
+a_survivor_has_missed_the_raise(Config) ->
+    [#{dir := Dir} = A, B, _] = ?config(members, Config),
+    ok = start(Config, [old(A), old(B)]),
+    ok = stop(Config, [A, B]),
+    File = filename:join(Dir, "identity"),
+    {ok, <<"quorate 2\n", Rest/binary>>} = file:read_file(File),
+    ok = file:write_file(File, ["quorate 3\ncluster_version 9\n", Rest]),
+    #{<<"cluster">> := Cluster} = ct_cli:plan(Config, [A]),
+    {0, _} = ct_cli:recover(Config, ["apply", Dir, "--cluster", binary_to_list(Cluster)]),
+    ok = start(Config, [A]),
+    ok = await(Config, [A], ?FLOOR, false),
+    ?assertMatch({error, {recovering, _}}, ask(Config, A, {quorum_manager, acquire_lock}, [lock])).
 
 %% Internals
 

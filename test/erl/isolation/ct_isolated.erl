@@ -21,7 +21,7 @@ create(Id, none, Options) ->
                        error -> {{?MODULE, start_link, []}, Options};
                        Taken -> Taken
                    end,
-    quorate_ct:retry({create, Id}, [no_quorum, unsupported],
+    quorate_ct:retry({create, Id}, [no_quorum],
                      fun() -> quorate:create_sandbox(Id, Spec, Rest#{timeout => ?WAIT_MS}) end);
 create(Id, Policy, Options) ->
     create(Id, none, Options#{isolation => policy(Policy)}).

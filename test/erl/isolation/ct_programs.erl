@@ -20,7 +20,7 @@ check() ->
     Server = {ct_isolated_server, atom_to_binary(node())},
     Run = fun(Fun) -> quorate_server:call(Server, {run, Fun}, ?WAIT_MS) end,
     try
-        ?assertEqual({ok, 42}, quorate_ct:retry(first, [no_quorum, unsupported],
+        ?assertEqual({ok, 42}, quorate_ct:retry(first, [no_quorum],
                                                 fun() -> Run(fun compiled/0) end)),
         ?assertEqual({ok, #{<<"total">> => 42}}, Run(fun() -> json(fetch(Port, Tls)) end)),
         ?assertEqual({ok, ok}, Run(fun load_all/0)),

@@ -16,8 +16,7 @@ largest(server, Shape) ->
     Server = {?MODULE, atom_to_binary(Shape)},
     Call = fun(Request) -> quorate_server:call(Server, Request, ?WAIT_MS) end,
     Units = descend(fun(Units) ->
-        case quorate_ct:retry(put, [no_quorum, unsupported], fun() -> Call({put, Shape, Units}) end)
-        of
+        case quorate_ct:retry(put, [no_quorum], fun() -> Call({put, Shape, Units}) end) of
             {ok, ok} -> true;
             {error, {not_saved, {limit, size}}} -> false
         end

@@ -40,7 +40,7 @@ there(Config, Fun) -> ct_isolating_workers:on(?config(worker, Config), Fun).
 cli(Config, Args) -> ct_cli:quorate(Config, Args).
 
 call(Key, Request) ->
-    quorate_ct:retry(Request, [no_quorum, unsupported],
+    quorate_ct:retry(Request, [no_quorum],
                      fun() -> quorate_server:call({ct_isolated_funs, Key}, Request, ?WAIT_MS) end).
 
 id(Key) -> quorate_server:id({ct_isolated_funs, Key}).

@@ -214,7 +214,7 @@ a_server(Config) ->
         Id = quorate_server:id(Server),
         Call = fun(Request) -> quorate_server:call(Server, Request, ?WAIT_MS) end,
         Once = #{request_id => quorate_server:request_id(), timeout => ?WAIT_MS},
-        {ok, ok} = quorate_ct:retry(first, [no_quorum, unsupported],
+        {ok, ok} = quorate_ct:retry(first, [no_quorum],
                                     fun() -> quorate_server:call(Server, {add, a}, Once) end),
         ok = logger:set_process_metadata(#{token => secret}),
         ?assertEqual({ok, {nonode@nohost, #{sandbox => Id}}},
@@ -285,7 +285,7 @@ a_server_with_a_new_policy(Config) ->
                           end)
                   end,
         _ = Deploy([Manager, Plain], [A, B]),
-        {ok, ok} = quorate_ct:retry(first, [unsupported], fun() -> Call({add, a}) end),
+        {ok, ok} = Call({add, a}),
         {ok, _} = Move(Manager),
 
         _ = Deploy([Plain], [A]),

@@ -247,7 +247,7 @@ first_calls(Config) ->
     Keys = lists:seq(1, list_to_integer(os:getenv("CALLERS", "100"))),
     {Times, CpuMs, Cores} = on(Worker, fun() ->
         ok = persistent_term:put(ct_isolated_funs, #{isolation => #{}}),
-        {ok, ok} = quorate_ct:retry(warm, [no_quorum, unsupported],
+        {ok, ok} = quorate_ct:retry(warm, [no_quorum],
                                     fun() -> tenant(0, {add, 1}) end),
         Before = cpu_ms(Own),
         Began = now_ms(),

@@ -112,10 +112,8 @@ count_writes(Test) ->
 %% Helpers
 
 call(Key, Action) ->
-    Send = fun() ->
-        quorate_server:call({?MODULE, Key}, Action, #{timeout => 120000, request_id => true})
-    end,
-    {ok, ok} = quorate_ct:retry(version, [unsupported, {not_saved, unsupported}], Send).
+    {ok, ok} =
+        quorate_server:call({?MODULE, Key}, Action, #{timeout => 120000, request_id => true}).
 
 call_all(Nodes, Count, Action) ->
     Call = fun(Key) -> call(Key, Action) end,

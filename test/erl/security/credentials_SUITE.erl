@@ -307,7 +307,7 @@ revocations_survive_a_merge_a_restore_and_a_recovery(Config) ->
                                           [{tls, (ct_tls:in_dir(Files))#{optional => true}}]),
                            ct_nodes:start(Context, "y")]),
     Revoked = [#{serial => <<"0abc">>, expires => undefined}],
-    ok = quorate_ct:retry(revoke, [no_quorum, timeout, unsupported], fun() ->
+    ok = quorate_ct:retry(revoke, [no_quorum, timeout], fun() ->
         call(Source, quorate_security, revoke, ["0A:BC"])
     end),
     ok = ct_nodes:connect(Nodes),

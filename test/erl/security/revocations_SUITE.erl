@@ -89,7 +89,7 @@ the_list_is_full(Config) ->
     Member = ct_nodes:own_member(Name),
     Revoke = fun(Numbers, Expiry) ->
         Entries = [#{serial => integer_to_binary(N, 16), expires => Expiry} || N <- Numbers],
-        quorate_ct:retry(revoke, [no_quorum, timeout, unsupported],
+        quorate_ct:retry(revoke, [no_quorum, timeout],
                          fun() -> call(Node, quorate_security, revoke, [Entries]) end)
     end,
     ok = Revoke(lists:seq(1, 1024), os:system_time(second) - 3600),

@@ -31,13 +31,7 @@ init_per_group(Mode, Config) ->
     _ = ct_nodes:run_application(Node, [{time_zone_database, ct_tzdata}
                                         | [{member, local} || Mode =:= local]]),
     true = ct_nodes:await_one([Node]),
-    Started = [{context, Context}, {node, Node} | Config],
-    %% A new cluster has yet to raise its version.
-    on_node([{test, first} | Started], fun(_) ->
-        {ok, ok} = quorate_ct:retry(version, [unsupported, {not_saved, unsupported}],
-                                    fun() -> call([{timer, name, ?CRON, first}]) end)
-    end),
-    Started.
+    [{context, Context}, {node, Node} | Config].
 
 end_per_group(Mode, Config) -> ct_timers:stop(Mode, Config).
 
