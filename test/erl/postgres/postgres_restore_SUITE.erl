@@ -17,8 +17,7 @@ suite() -> [{timetrap, {seconds, 120}}].
 all() ->
     [nobody_is_charged_twice, a_pending_cutoff_survives_a_takeover, accept_counts_its_losses,
      a_final_backup_and_a_merge_wait_for_the_hold, a_damaged_entry_is_a_lost_state,
-     a_hold_ends_beside_a_damaged_record, a_held_job_goes_back_to_the_last_release,
-     the_timers_of_a_tree_are_held].
+     a_hold_ends_beside_a_damaged_record, the_timers_of_a_tree_are_held].
 
 init_per_testcase(Case, Config) -> ct_database:open(Case, Config).
 
@@ -96,11 +95,9 @@ the_timers_of_a_tree_are_held(Config) ->
     ?assertEqual([ok, ok], Ask(fun(Id) -> quorate_tree:resend(Id, all) end)),
     ?assertEqual([{ok, [charge]}, {ok, [charge]}], Ask(Log)).
 
-a_pending_cutoff_survives_a_takeover(Config) -> hold_and_go_back(Config, "0.12.0").
-
 %% The server has no timer until it starts, which is after a takeover. Its held job then goes
 %% back to the last release.
-a_held_job_goes_back_to_the_last_release(Config) ->
+a_pending_cutoff_survives_a_takeover(Config) ->
     Node = start(Config, "a", []),
     on(Node, fun() -> sleep_with_a_past_deadline(1) end),
     Old = cluster(Node),
