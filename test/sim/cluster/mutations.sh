@@ -183,8 +183,9 @@ try torn_journal_counts_as_damage 'refused start' store/state/state_wal.c \
 pins='workers=0 members=3 duration_ms=20000 holders=8 fail_writes=900'
 try refused_write_is_not_repaired "$unhealed|gate" node/states/repair/catch_up.c \
     '    watch_refusals(node);' ''
-pins='evicts=0 fail_writes=90'
-try deleted_state_stays 'wrong disks' node/states/disk/sweep.c 'verdict.until = before_last;' ''
+pins='evicts=0 snapshot_log_size=2048 trailing_entries=1 ids=3 holders=8 long_crash=60'
+try deleted_state_stays 'wrong disks' node/states/disk/sweep.c \
+    'seen.epoch <= verdict.until ? verdict.until : 0' 0
 pins='evicts=1 fill_disks=10'
 try entries_keep_failing health store/state/entry_db.c \
     'clock_now_ms() - db->trouble_ms >= TROUBLE_MS' false

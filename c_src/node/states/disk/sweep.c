@@ -21,8 +21,7 @@
 #include "node/states/shared/data.h"
 #include "state/replica.h"
 
-constexpr size_t SUSPECTS_SIZE_MAX = (size_t)2 * 1024 * 1024;
-constexpr uint64_t CLEANUP_PAUSE_MS = 5000;
+enum { SUSPECTS_SIZE_MAX = 2 * 1024 * 1024, CLEANUP_PAUSE_MS = 5000 };
 
 struct seen {
     struct bytes key;
