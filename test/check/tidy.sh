@@ -54,6 +54,8 @@ tidy_files() {
     local file key log changed=() marks=()
     local flags=(-std=c23 -D_GNU_SOURCE -Ic_src
         -isystem "$ERL_INCLUDE" -idirafter /usr/share/include/llhttp -DMEMBER_RESERVE_MIB=1)
+    # The analyzer doesn't know the builtin behind C23's va_start, and would take it for missing.
+    [ -n "$CHECKS" ] || flags+=('-D__builtin_c23_va_start=__builtin_va_start')
     local analyzer=(--extra-arg=-Xclang --extra-arg=-analyzer-config
         --extra-arg=-Xclang --extra-arg="max-nodes=$STATES_MAX")
 
