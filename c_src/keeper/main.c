@@ -156,14 +156,16 @@ static void read_commands(struct keeper *keeper)
 {
     ssize_t size;
 
-    while ((size = read(STDIN_FILENO, keeper->command + keeper->command_size,
-                        COMMAND_SIZE - keeper->command_size)) > 0) {
-        keeper->command_size += (size_t)size;
+    do {
+        size_t filled = keeper->command_size % COMMAND_SIZE;
+
+        size =
+            read(STDIN_FILENO, keeper->command + filled, COMMAND_SIZE - filled);
+        keeper->command_size = filled + (size > 0 ? (size_t)size : 0);
         if (keeper->command_size == COMMAND_SIZE) {
-            keeper->command_size = 0;
             obey(keeper);
         }
-    }
+    } while (size > 0);
     if (size == 0 || errno != EAGAIN) {
         keeper->end_reason = "stopped";
     }
