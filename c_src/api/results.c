@@ -185,7 +185,8 @@ void results_put_sandbox(struct buf *buf, const struct sandbox *sandbox)
 void results_put_ok_sandbox(struct buf *buf, const struct sandbox *sandbox)
 {
     if (sandbox->is_lock) {
-        results_put_listed_lock(term_tagged(buf, "ok"), sandbox); /* restored */
+        results_put_listed_lock(term_tagged(buf, "ok"), sandbox,
+                                NULL); /* restored */
     } else {
         results_put_sandbox(term_tagged(buf, "ok"), sandbox);
     }
@@ -213,13 +214,14 @@ void results_put_listed_sandbox(struct buf *buf, const struct sandbox *sandbox,
     put_silence(&map, silent_ms);
 }
 
-void results_put_listed_lock(struct buf *buf, const struct sandbox *lock)
+void results_put_listed_lock(struct buf *buf, const struct sandbox *lock,
+                             const struct lock_use *use)
 {
-    results_put_lock_with(buf, lock, lock_option_of(lock->options).holder);
+    results_put_lock_with(buf, lock, lock_option_of(lock->options).holder, use);
 }
 
 void results_put_lock_with(struct buf *buf, const struct sandbox *lock,
-                           struct bytes holder)
+                           struct bytes holder, const struct lock_use *use)
 {
     const struct lock_option option = lock_option_of(lock->options);
     bool is_held = lock->status == SANDBOX_LOCKED;
@@ -238,6 +240,12 @@ void results_put_lock_with(struct buf *buf, const struct sandbox *lock,
     pair_bool(&map, "was_acquired", option.was_acquired);
     if (is_held && option.is_ephemeral) {
         pair_bool(&map, "ephemeral", true);
+    }
+    if (is_held && use != NULL) {
+        pair_u64(&map, "age", use->age_ms);
+    }
+    if (is_held && use != NULL && use->knows_waiters) {
+        pair_u64(&map, "waiters", use->waiter_count);
     }
 }
 

@@ -40,11 +40,19 @@ void results_put_locked(struct buf *buf, const struct sandbox *sandbox);
 void results_put_stale_epoch(struct buf *buf, uint64_t current);
 void results_put_stale_version(struct buf *buf, uint64_t epoch, uint64_t seq);
 
-/* One element of quorum_manager:locks(). */
-void results_put_listed_lock(struct buf *buf, const struct sandbox *lock);
+/* What a member knows of a held lock, beside its record. */
+struct lock_use {
+    uint64_t age_ms;
+    uint32_t waiter_count;
+    bool knows_waiters;
+};
+
+/* One element of quorum_manager:locks(). `use` may be NULL. */
+void results_put_listed_lock(struct buf *buf, const struct sandbox *lock,
+                             const struct lock_use *use);
 /* The same, with this raw term in place of its holder. */
 void results_put_lock_with(struct buf *buf, const struct sandbox *lock,
-                           struct bytes holder);
+                           struct bytes holder, const struct lock_use *use);
 
 /* One element of conflict_resolver:conflicts(). */
 struct copy;

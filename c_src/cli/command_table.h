@@ -58,7 +58,7 @@
         ASKS TAKES(PREFIX), "list the sandboxes and their owners",             \
         "quorate sandboxes -t q1@10.0.0.1 --timeout 30000")                    \
     ASK(LOCKS, "locks", listing_run, locks_question, NULL, 0,                  \
-        ASKS TAKES(PREFIX), "list the locks and their holders",                \
+        ASKS TAKES(PREFIX), "list the locks, their holders and waiters",       \
         "quorate locks     -t q1@10.0.0.1")                                    \
     ASK(NAMES, "names", listing_run, names_question, NULL, 0, ASKS,            \
         "show where singletons and named processes run",                       \

@@ -43,6 +43,10 @@ struct lock {
     bool is_sealing;        /* a seal of this member is in progress */
     uint8_t seal_timeouts;  /* in a row, although the replicas were there */
     bool is_ending;         /* this member has proposed its UNLOCK */
+    /* For operators (node/locks/contention.c); 0: never. */
+    uint64_t taken_ms;          /* when this member has applied its LOCK */
+    uint64_t refusing_since_ms; /* when the first caller came that gave up */
+    uint64_t refused_ms;        /* when the last one gave up */
 };
 
 void locks_init(struct registry *registry, uint64_t seed);

@@ -34,6 +34,7 @@ static void cell_holder(struct buf *text, struct bytes row, const char *path)
 static const struct column columns[] = {
     {"ID", "id", cell_value},          {"STATUS", "status", cell_value},
     {"EPOCH", "epoch", cell_value},    {"TTL_MS", "ttl", cell_value},
+    {"AGE_MS", "age", cell_value},     {"WAITERS", "waiters", cell_value},
     {"HOLDER", "holder", cell_holder}, {0},
 };
 

@@ -67,7 +67,9 @@ struct calls {
     struct list unrecorded;     /* struct request; waiting for the audit log */
     struct map long_polls;      /* long_polls.c: those that can be cancelled */
     uint32_t long_poll_count;
-    struct list abandoned; /* struct request, by `link_node`; to be dropped */
+    struct list abandoned;  /* struct request, by `link_node`; to be dropped */
+    struct list cancelled;  /* struct long_poll; in this turn */
+    struct list unanswered; /* ... earlier, and they may have got their locks */
 };
 
 /* The function and arguments of a new request. */

@@ -9,18 +9,28 @@
  *   the caller's node disconnects          the link goes down
  *   the forwarding member drops the call   it sends `cancel`
  *   the forwarding member is removed       its link stays open, but is no
- *                                          longer that of a member */
+ *                                          longer that of a member
+ *
+ * An acquisition whose caller has exited is still answered, because the answer
+ * may go to the alias of another process. with_lock cancels that way, and
+ * releases a lock that was granted meanwhile (quorate_lock_renewer). */
 #include "base/err.h"
 #include "base/mem.h"
 #include "etf/build.h"
 #include "etf/match.h"
 #include "node/calls/internal.h"
+#include "registry/locks.h"
 
-enum { MESSAGE_SIZE_MAX = 16 };
+enum {
+    MESSAGE_SIZE_MAX = 16,
+    ANSWER_MS = 3000, /* for a cancelled call; a leader of 0.13 sends none */
+};
 
 struct long_poll {
     struct request *request;
     bool has_monitor;
+    uint64_t answer_by_ms; /* 0: it is not cancelled */
+    struct list link;      /* in calls->cancelled or calls->unanswered */
     /* In calls->long_polls: the reference of the monitor, or a forward_key.
      * Empty: it is not in that map. */
     struct bytes key;
@@ -60,6 +70,7 @@ static int add(struct node *node, struct request *request, struct bytes key)
     }
     room = (uint8_t *)(poll + 1);
     poll->request = request;
+    list_init(&poll->link);
     poll->key = bytes_copy_to(&room, key);
     if (key.size > 0) {
         /* A member that has restarted uses its numbers again. */
@@ -116,6 +127,18 @@ static int add_monitored(struct node *node, struct request *request)
     return rv;
 }
 
+/* An acquisition of a free id won't wait, so it may use half of the rest. */
+static uint32_t limit_for(const struct node *node,
+                          const struct request *request)
+{
+    bool is_free =
+        request->api.type == API_ACQUIRE_LOCK &&
+        registry_lock(&node->machine.registry, request->api.id) == NULL;
+    uint32_t max = long_polls_max(node);
+
+    return is_free ? max + max / 2 : max;
+}
+
 bool long_polls_admit(struct node *node, struct request *request)
 {
     struct forward_key key = {.number = request->forward_number};
@@ -124,7 +147,7 @@ bool long_polls_admit(struct node *node, struct request *request)
         return true;
     }
     if (request->link == NULL ||
-        long_polls_count(node) >= long_polls_max(node)) {
+        long_polls_count(node) >= limit_for(node, request)) {
         return false;
     }
     if (request->call == NULL) {
@@ -150,6 +173,7 @@ void long_polls_forget(struct node *node, struct request *request)
         map_get(&node->calls->long_polls, poll->key) == poll) {
         (void)map_remove(&node->calls->long_polls, poll->key);
     }
+    list_remove(&poll->link);
     node->calls->long_poll_count--;
     request->long_poll = NULL;
     mem_free(poll);
@@ -167,11 +191,17 @@ void long_polls_abandon(struct node *node, struct request *request)
     }
 }
 
-static void abandon_by_key(struct node *node, struct bytes key)
+static void cancel_by_key(struct node *node, struct bytes key)
 {
-    const struct long_poll *poll = map_get(&node->calls->long_polls, key);
+    struct long_poll *poll = map_get(&node->calls->long_polls, key);
 
-    if (poll != NULL) {
+    if (poll == NULL || poll->answer_by_ms != 0) {
+        return;
+    }
+    if (poll->request->api.type == API_ACQUIRE_LOCK) {
+        poll->answer_by_ms = node->now_ms + ANSWER_MS;
+        list_append(&node->calls->cancelled, &poll->link);
+    } else {
         long_polls_abandon(node, poll->request);
     }
 }
@@ -180,7 +210,7 @@ void long_polls_caller_down(struct node *node, struct link *link,
                             const struct inbox_event *event)
 {
     (void)link;
-    abandon_by_key(node, event->reference);
+    cancel_by_key(node, event->reference);
 }
 
 void long_polls_unwatched(struct node *node, struct link *link,
@@ -211,7 +241,7 @@ int long_polls_receive_cancel(struct node *node, struct link *link,
 
     (void)shared;
     if (rv == 0) {
-        abandon_by_key(node, bytes_of(&key, sizeof(key)));
+        cancel_by_key(node, bytes_of(&key, sizeof(key)));
     }
     return rv;
 }
@@ -230,10 +260,57 @@ static void cancel_at_leader(struct node *node, const struct request *request)
     }
 }
 
+bool long_polls_is_cancelled(const struct request *request)
+{
+    return request->long_poll != NULL && request->long_poll->answer_by_ms != 0;
+}
+
+void long_polls_answer_cancelled(struct node *node, struct request *request)
+{
+    request_refuse(node, request, "cancelled");
+}
+
+/* A call that may have got its lock continues until it knows. */
+static void continue_cancelled(struct node *node, struct long_poll *poll)
+{
+    struct request *request = poll->request;
+
+    if (request->passed_to == 0 && request->attempts == 0 &&
+        !request->is_unknown && request->epoch == 0) {
+        long_polls_answer_cancelled(node, request);
+        return;
+    }
+    if (request->passed_to != 0) {
+        cancel_at_leader(node, request);
+    }
+    list_append(&node->calls->unanswered, &poll->link);
+}
+
+static void end_cancelled(struct node *node)
+{
+    struct list *unanswered = &node->calls->unanswered;
+    struct list *first;
+
+    while ((first = list_take_first(&node->calls->cancelled)) != NULL) {
+        continue_cancelled(node, LIST_ENTRY(first, struct long_poll, link));
+    }
+    while (!list_is_empty(unanswered)) {
+        struct long_poll *poll =
+            LIST_ENTRY(unanswered->next, struct long_poll, link);
+
+        if (node->now_ms < poll->answer_by_ms) {
+            break;
+        }
+        list_remove(&poll->link);
+        long_polls_abandon(node, poll->request);
+    }
+}
+
 void long_polls_turn(struct node *node)
 {
     struct list *first;
 
+    end_cancelled(node);
     while ((first = list_take_first(&node->calls->abandoned)) != NULL) {
         struct request *request = LIST_ENTRY(first, struct request, link_node);
 

@@ -582,6 +582,8 @@ static void open_calls(struct node *node)
     map_init(&calls->long_polls, node->settings->requests_max,
              rng_next(&node->rng));
     list_init(&calls->abandoned);
+    list_init(&calls->cancelled);
+    list_init(&calls->unanswered);
     list_init(&calls->waiting_leader);
     list_init(&calls->waiting_entries);
     list_init(&calls->unrecorded);

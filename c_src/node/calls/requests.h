@@ -214,6 +214,10 @@ struct request *requests_next(const struct node *node, size_t *position);
 bool long_polls_admit(struct node *node, struct request *request);
 uint32_t long_polls_count(const struct node *node);
 uint32_t long_polls_max(const struct node *node);
+/* Returns whether the caller of an acquisition has exited. Such a call must not
+ * propose a LOCK, and gets long_polls_answer_cancelled(). */
+bool long_polls_is_cancelled(const struct request *request);
+void long_polls_answer_cancelled(struct node *node, struct request *request);
 
 enum { CALLS_BYTES_MAX = 512 * 1024 * 1024 /* arguments of all requests */ };
 

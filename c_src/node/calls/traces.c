@@ -185,7 +185,9 @@ static struct bytes failure_of(struct bytes answer)
     }
     return bytes_is(reason, "not_found") || bytes_is(reason, "not_in_memory") ||
                    bytes_is(reason, "already_exists") ||
-                   bytes_is(reason, "locked") || bytes_is(reason, "expired") ||
+                   bytes_is(reason, "locked") ||
+                   bytes_is(reason, "cancelled") ||
+                   bytes_is(reason, "expired") ||
                    bytes_is(reason, "other_cluster")
                ? bytes_of(NULL, 0)
                : reason;

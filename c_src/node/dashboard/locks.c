@@ -16,12 +16,14 @@ static void put_lock(struct node *node, const struct sandbox *lock,
                      struct buf *body)
 {
     struct buf *row = result_begin(node);
+    struct lock_use use;
     struct buf room;
     int rv;
 
     results_put_lock_with(
         row, lock,
-        lock_readable_holder(lock_option_of(lock->options).holder, &room));
+        lock_readable_holder(lock_option_of(lock->options).holder, &room),
+        parts_describe_lock(node, lock->id, &use) ? &use : NULL);
     buf_close(&room);
     rv = buf_error(row);
     body->error = rv != 0 ? rv : json_put_term(body, buf_bytes(row));

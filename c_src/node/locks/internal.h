@@ -11,6 +11,20 @@
 
 enum { LOCK_LISTS = 1024 };
 
+struct contention {
+    uint64_t restored_ms;     /* when a snapshot last replaced the locks */
+    uint64_t report_ms;       /* when this leader sends its next report */
+    uint64_t stalls_until_ms; /* until when a lock may be stalled */
+    /* The last report, whether it was sent or received. */
+    uint64_t report_until_ms; /* when it becomes too old */
+    struct map reported;      /* the received queues, by id */
+    bool is_complete;         /* other locks have no queue */
+    uint32_t stall_count;
+    uint64_t stalled_epoch; /* of an example */
+    size_t stalled_id_size;
+    uint8_t stalled_id[REGISTRY_ID_SIZE_MAX];
+};
+
 struct locks {
     struct lock_deadlines deadlines;
     uint64_t seed[2]; /* of the hash that chooses the list of an id */
@@ -31,6 +45,7 @@ struct locks {
     uint32_t expiry_seal_count; /* seals of expiry.c in progress */
     uint64_t log_seen_ms;       /* when this member could last follow the log */
     struct seal_window expiry_window;
+    struct contention contention;
 };
 
 extern const struct handler holders_handlers[];
@@ -79,6 +94,19 @@ void sealing_close(struct node *node);
 bool expiry_leads(struct node *node, uint64_t *ret_now_ms);
 void expiry_tick(struct node *node);
 
+/* contention.c. contention_gave_up() notes a call that ends without the lock.
+ * contention_describe() is `describes_lock` of node/shared/parts.h. */
+void contention_open(struct node *node);
+void contention_close(struct node *node);
+void contention_tick(struct node *node);
+void contention_locked(struct node *node, const struct sandbox *sandbox);
+void contention_restored(struct node *node);
+void contention_gave_up(struct node *node, const struct request *request);
+bool contention_describe(const struct node *node, struct bytes id,
+                         struct lock_use *ret_use);
+[[nodiscard]] int contention_receive(struct node *node, struct link *link,
+                                     struct bytes body, struct blob *shared);
+
 /* restoring.c */
 void restoring_turn(struct node *node);
 void restoring_close(struct node *node);
@@ -98,6 +126,9 @@ void queues_wait(struct node *node, struct request *request);
 void queues_wake_first(struct node *node, struct bytes id);
 void queues_leave(struct node *node, struct request *request); /* if it waits */
 void queues_dissolve(struct node *node); /* wakes all, to find the leader */
+uint32_t queues_count(const struct node *node, struct bytes id); /* waiters */
+/* Appends `[{Id, Waiters}]` for up to this many queues. */
+void queues_put(const struct node *node, size_t count_max, struct buf *out);
 void queues_open(struct node *node);
 void queues_tick(struct node *node);
 void queues_close(struct node *node);

@@ -22,11 +22,13 @@ static void open_locks(struct node *node)
     list_init(&locks->restores);
     locks->seed[0] = rng_next(&node->rng);
     queues_open(node);
+    contention_open(node);
 }
 
 static void close_locks(struct node *node)
 {
     queues_close(node);
+    contention_close(node);
     sealing_close(node);
     restoring_close(node);
 }
@@ -43,6 +45,7 @@ static void tick(struct node *node)
     expiry_tick(node);
     queues_tick(node);
     waiting_tick(node);
+    contention_tick(node);
 }
 
 /* A leader whose proposals were refused keeps its queues, and so their order.
@@ -60,8 +63,21 @@ static void on_event(struct node *node, const struct command_event *event)
     if (event->type == EVENT_UNLOCKED ||
         (event->type == EVENT_REMOVED && event->sandbox->is_lock)) {
         waiting_wake(node, event->sandbox->id);
+    } else if (event->type == EVENT_LOCKED) {
+        contention_locked(node, event->sandbox);
     }
 }
+
+static void state_restored(struct node *node)
+{
+    contention_restored(node);
+    waiting_wake_all(node);
+}
+
+static const struct member_message messages[] = {
+    {.kind = "lock_queues", .receive = contention_receive},
+    {.kind = NULL},
+};
 
 const struct part locks_part = {
     .name = "locks",
@@ -69,10 +85,12 @@ const struct part locks_part = {
     .place = offsetof(struct node, locks),
     .handlers =
         PART_HANDLERS(holders_handlers, unowned_handlers, waiting_handlers),
+    .messages = messages,
     .open = open_locks,
     .close = close_locks,
     .tick = tick,
     .event = on_event,
     .applied = waiting_applied,
     .role_changed = role_changed,
-    .state_restored = waiting_wake_all};
+    .state_restored = state_restored,
+    .describes_lock = contention_describe};

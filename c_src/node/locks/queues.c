@@ -10,11 +10,13 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/numbers.h"
+#include "etf/build.h"
 #include "node/locks/internal.h"
 
 struct queue {
     struct list waiters; /* never empty */
-    struct bytes id;     /* after this structure */
+    uint32_t waiter_count;
+    struct bytes id; /* after this structure */
 };
 
 struct waiter {
@@ -35,6 +37,27 @@ void queues_open(struct node *node)
 static struct waiter *first_of(const struct queue *queue)
 {
     return LIST_ENTRY(queue->waiters.next, struct waiter, link);
+}
+
+uint32_t queues_count(const struct node *node, struct bytes id)
+{
+    const struct queue *queue = map_get(&node->locks->queues, id);
+
+    return queue != NULL ? queue->waiter_count : 0;
+}
+
+void queues_put(const struct node *node, size_t count_max, struct buf *out)
+{
+    const struct queue *queue;
+    size_t position = 0;
+
+    for (size_t i = 0; i < count_max && (queue = map_next(&node->locks->queues,
+                                                          &position)) != NULL;
+         i++) {
+        TERM_PUT_TUPLE(term_cons(out), OF_BINARY(queue->id),
+                       OF_U64(queue->waiter_count));
+    }
+    etf_put_nil(out);
 }
 
 /* --- Times ---------------------------------------------------------------- */
@@ -82,6 +105,7 @@ static void free_waiter(struct locks *locks, struct waiter *waiter)
     waiter->request->waiter = NULL;
     waiter->request->forget = NULL;
     list_remove(&waiter->link);
+    queue->waiter_count--;
     heap_remove(&locks->wait_ends, &waiter->until);
     mem_free(waiter);
     if (list_is_empty(&queue->waiters)) {
@@ -103,6 +127,13 @@ void queues_leave(struct node *node, struct request *request)
     if (was_first) {
         waiting_wake(node, request->api.id);
     }
+}
+
+/* The request ends while it waits: it was cancelled, or its time is over. */
+static void give_up(struct node *node, struct request *request)
+{
+    contention_gave_up(node, request);
+    queues_leave(node, request);
 }
 
 void queues_wake_first(struct node *node, struct bytes id)
@@ -197,6 +228,7 @@ static void insert(struct queue *queue, struct waiter *waiter)
         next = next->prev;
     }
     waiter->queue = queue;
+    queue->waiter_count++;
     list_init(&waiter->link);
     list_append(next, &waiter->link);
 }
@@ -222,14 +254,20 @@ static int join(struct locks *locks, struct request *request)
     }
     insert(queue, waiter);
     request->waiter = waiter;
-    request->forget = queues_leave;
+    request->forget = give_up;
     return 0;
 }
 
 void queues_wait(struct node *node, struct request *request)
 {
-    int rv = request->waiter == NULL ? join(node->locks, request) : 0;
+    int rv = 0;
 
+    if (request->waiter == NULL) {
+        /* It may have been admitted above the limit, while the id was free. */
+        rv = long_polls_count(node) > long_polls_max(node)
+                 ? ERR_BUSY
+                 : join(node->locks, request);
+    }
     if (rv != 0) {
         request_fail(node, request, rv);
         return;

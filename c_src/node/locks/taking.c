@@ -150,6 +150,7 @@ static void propose(struct node *node, struct request *request)
 static void refuse(struct node *node, struct request *request, int rv)
 {
     if (rv == ERR_IN_USE) {
+        contention_gave_up(node, request);
         results_put_locked(
             result_begin(node),
             registry_sandbox(&node->machine.registry, request->api.id));
@@ -257,6 +258,8 @@ static void take(struct node *node, struct request *request, bool has_read)
         request_drop(node, request); /* it is repeated, or was cancelled */
     } else if (!consensus_is_leader(node)) {
         request_again(node, request);
+    } else if (long_polls_is_cancelled(request)) {
+        long_polls_answer_cancelled(node, request);
     } else if (must_wait && queues_may_wait(node, request)) {
         queues_wait(node, request);
     } else if (must_wait && (rv == 0 || !is_acquisition(request))) {

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Checks of workers and sandboxes. None of them iterates over all sandboxes. */
+#include "node/locks/locks.h"
 #include "node/monitoring/internal.h"
 #include "node/partitions/partitions.h"
 #include "node/sandboxes/sandboxes.h"
@@ -194,6 +195,18 @@ void check_sandboxes_failed(const struct node *node, struct findings *findings)
 void check_locks_failed(const struct node *node, struct findings *findings)
 {
     add_count(findings, records_failed_locks(&node->machine.registry));
+}
+
+void check_lock_stalled(const struct node *node, struct findings *findings)
+{
+    uint32_t count;
+    const struct sandbox *example = locks_stalled(node, &count);
+
+    if (example != NULL) {
+        findings_add(findings, bytes_of(NULL, 0),
+                     "count: %u, for example: \"%s\"", count,
+                     sandboxes_label(example).text);
+    }
 }
 
 void check_sandbox_quarantined(const struct node *node,

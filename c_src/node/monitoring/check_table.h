@@ -615,6 +615,14 @@
           "`quorate locks` shows them as `failed`. Run `quorate backup "       \
           "restore URL --sandbox ID`. To give up a state instead, run "        \
           "`quorate lock delete ID`; the next holder then starts empty.")      \
+    CHECK(lock_stalled, CLUSTER, WARNING, 0,                                   \
+          "One holder of a lock has made callers of `with_lock` give up for "  \
+          "two minutes.",                                                      \
+          "The lock is renewed as long as its function runs, even if that "    \
+          "hangs.",                                                            \
+          "`quorate locks` shows the holder. If it hangs, end it with "        \
+          "`quorate lock release ID`, and give `with_lock` a `timeout`. A "    \
+          "standby should use `wait: :infinity`, which doesn't count.")        \
     CHECK(budget_exceeded, CLUSTER, WARNING, 0,                                \
           "Sandboxes have exceeded their `budget` within the last minute.",    \
           "By the `action` of its budget, each sandbox keeps running, is "     \

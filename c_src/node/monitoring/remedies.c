@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "node/monitoring/remedies.h"
 
+#include "node/locks/locks.h"
 #include "node/postgres/postgres.h"
 #include "registry/lost_states.h"
 
@@ -129,6 +130,17 @@ static void for_failed_lock(const struct node *node, struct buf *text)
     }
 }
 
+static void for_stalled_lock(const struct node *node, struct buf *text)
+{
+    uint32_t count;
+    const struct sandbox *lock = locks_stalled(node, &count);
+
+    if (lock != NULL) {
+        buf_printf(text, "quorate lock show");
+        put_word(text, lock->id, "ID");
+    }
+}
+
 static void for_unreachable(const struct node *node, struct buf *text)
 {
     const struct member *member;
@@ -154,6 +166,7 @@ static const struct {
     {.check = "restore_incomplete", .put = for_restore},
     {.check = "sandboxes_failed", .put = for_failed},
     {.check = "locks_failed", .put = for_failed_lock},
+    {.check = "lock_stalled", .put = for_stalled_lock},
     {.check = "evicted_unreachable", .put = for_unreachable},
     {.check = "evicted_lost", .command = "quorate recover evicted"},
     {.check = "states_without_entry",

@@ -80,8 +80,12 @@ static void find_owned(const struct listing *listing, struct smallest *found)
 void listings_put_row(const struct node *node, const struct sandbox *record,
                       struct buf *result)
 {
+    struct lock_use use;
+
     if (record->is_lock) {
-        results_put_listed_lock(result, record);
+        results_put_listed_lock(
+            result, record,
+            parts_describe_lock(node, record->id, &use) ? &use : NULL);
     } else {
         results_put_listed_sandbox(result, record,
                                    worker_silence(node, record->worker));

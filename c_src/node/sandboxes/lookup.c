@@ -53,7 +53,7 @@ static void put_about_lock(struct node *node, const struct api_request *api,
                            "this id is a sandbox; use quorate:sandbox/1");
     } else {
         results_put_ok_tuple(result, 2);
-        results_put_listed_lock(result, record);
+        listings_put_row(node, record, result);
     }
 }
 

@@ -199,6 +199,12 @@ bool parts_delay_command(const struct node *node, const struct command *command)
     RETURN_ANSWER(bool, false, delays_command, node, command);
 }
 
+bool parts_describe_lock(const struct node *node, struct bytes id,
+                         struct lock_use *ret_use)
+{
+    RETURN_ANSWER(bool, false, describes_lock, node, id, ret_use);
+}
+
 bool parts_delay_snapshot(struct node *node, uint64_t index)
 {
     RETURN_ANSWER(bool, false, delays_snapshot, node, index);

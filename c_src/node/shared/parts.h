@@ -23,6 +23,7 @@ enum { INBOX_EVENTS = INBOX_CANCEL + 1 };
 struct entry_store_ops;
 struct handler;
 struct link;
+struct lock_use;
 struct member;
 
 struct node;
@@ -126,6 +127,9 @@ struct part {
     /* Returns whether the disk still lacks an effect of the log up to `index`.
      * After a snapshot, a restart no longer applies those entries. */
     bool (*delays_snapshot)(struct node *node, uint64_t index);
+    /* Returns whether a lock is held, and then its age and its waiters. */
+    bool (*describes_lock)(const struct node *node, struct bytes id,
+                           struct lock_use *ret_use);
     /* Returns whether one of the voters hears this member. */
     bool (*is_heard)(const struct node *node, uint64_t id);
     /* Returns whether this member serves nodes bound to that cluster. */
@@ -180,6 +184,8 @@ bool parts_delay_creations(const struct node *node);
 bool parts_delay_command(const struct node *node,
                          const struct command *command);
 bool parts_delay_snapshot(struct node *node, uint64_t index);
+bool parts_describe_lock(const struct node *node, struct bytes id,
+                         struct lock_use *ret_use);
 bool parts_are_hearing(const struct node *node, uint64_t id);
 bool parts_continue(const struct node *node, uint64_t cluster);
 bool parts_without_quorum(struct node *node, struct request *request);

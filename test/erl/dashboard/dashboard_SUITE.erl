@@ -205,6 +205,8 @@ locks_are_shown(Config) ->
     await_view(B, "Locks"),
     ?assertEqual([?MARKUP_LOCK, <<"billing">> | lists:sublist(Written, 48)], texts(B, ".rows a")),
     ?assertMatch([<<"Locked">>, <<"Locked">>, <<"Unlocked">> | _], texts(B, ".rows .pill")),
+    true = await(B, "texts('[data-title=Waiters]').slice(0, 2).join() === '0,0'"),
+    true = await(B, "/^\\d+ s$/.test(texts('[data-title=\"Held for\"]')[0])"),
     screenshot(B, "locks"),
     click(B, ".card > footer .more"),
     true = await(B, "texts('.rows a').length === 12"),

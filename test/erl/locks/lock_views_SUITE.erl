@@ -16,7 +16,7 @@ suite() -> [{timetrap, {minutes, 3}}].
 
 all() ->
     [locks_in_memory_are_no_sandboxes, evicted_locks_are_no_sandboxes, the_command_line,
-     a_removed_member_says_so, a_lost_state_is_a_finding, roles_apply].
+     a_removed_member_says_so, a_lost_state_is_a_finding, a_hung_holder_is_visible, roles_apply].
 
 init_per_testcase(Case, Config) -> ct_evicting:begin_case(Case, Config).
 
@@ -49,7 +49,7 @@ evicted_locks_are_no_sandboxes(Config) ->
 mix(T, A) ->
     Sandboxes = fill(T, [1], 3),
     Held = [#{id => Id, status => locked, epoch => acquire(T, A, Id, {app, Id}), ttl => ?TTL,
-              holder => {app, Id}, was_acquired => true}
+              holder => {app, Id}, was_acquired => true, waiters => 0}
             || Sandbox <- Sandboxes, Id <- [<<Sandbox/binary, "-held">>]],
     Idle = [#{id => Id, status => unlocked, epoch => use(T, A, Id), ttl => ?TTL,
               holder => undefined, was_acquired => true}
@@ -76,15 +76,15 @@ are_apart(T, A, {Sandboxes, Locks}, {EvictedSandboxes, EvictedLocks}) ->
                  lists:sum([N || #{sandboxes := N} <- map_get(not_evictable, Eviction)])),
     ?assertNot(ct_evicting:has_finding(T, A, sandboxes_failed)),
 
-    ?assertEqual(Locks, ask(T, A, {quorum_manager, locks}, [])),
-    ?assertEqual(Locks, ask(T, A, {quorum_manager, locks}, [#{consistency => linearizable}])),
-    _ = [?assertEqual({ok, Row}, ask(T, A, {quorum_manager, lock_info}, [Id]))
+    _ = [?assertEqual(Locks, ageless(ask(T, A, {quorum_manager, locks}, Args)))
+         || Args <- [[], [#{consistency => linearizable}]]],
+    _ = [?assertEqual([Row], ageless([element(2, ask(T, A, {quorum_manager, lock_info}, [Id]))]))
          || #{id := Id} = Row <- Locks],
     ?assertEqual({error, not_found}, ask(T, A, {quorum_manager, lock_info}, [<<"nobody">>])),
     ?assertMatch({error, {badarg, {not_a_lock, _}}},
                  ask(T, A, {quorum_manager, lock_info}, [hd(Sandboxes)])),
     _ = [begin
-             ?assertEqual(Locks, pages(T, A, {quorum_manager, locks}, #{limit => Limit})),
+             ?assertEqual(Locks, ageless(pages(T, A, {quorum_manager, locks}, #{limit => Limit}))),
              ?assertEqual(Sandboxes, ids(pages(T, A, {quorate, sandboxes}, #{limit => Limit})))
          end || Limit <- [1, 2, 100]],
     ?assertEqual([<<"key-2-held">>, <<"key-2-idle">>, <<"key-2/x">>],
@@ -114,10 +114,11 @@ a_removed_member_says_so(Config) ->
     {T, [A, _, #{node := Name} = C], _} = cluster(Config, 3, []),
     _ = acquire(T, A, <<"billing">>, ann),
     ?awaitMatch([_], ask(T, C, {quorum_manager, locks}, [])),
-    {0, Table, <<>>} = cli(T, C, ["locks"]),
+    {0, _, <<>>} = cli(T, C, ["locks"]),
     {0, _, _} = cli(T, A, ["member", "remove", atom_to_list(Name)]),
     ?awaitMatch(#{quorum := false}, status(T, C)),
     {0, Table, Warning} = cli(T, C, ["locks"]),
+    has(Table, "billing +locked"),
     has(Warning, "may be out of date"),
     ?awaitMatch({match, _}, re:run(element(2, cli(T, C, ["health"])), "was\\s+removed")).
 
@@ -130,8 +131,8 @@ the_command_line(Config) ->
     ?assertEqual([], audited(T, A)),
 
     {0, Table, <<>>} = cli(T, A, ["locks"]),
-    has(Table, ["^ID +STATUS +EPOCH +TTL_MS +HOLDER\nbilling +locked +", Number,
-                " +60000 +\\[\"shop\",7\\]\nidle +unlocked +\\d+ +60000 +-\n$"]),
+    has(Table, ["^ID +STATUS +EPOCH +TTL_MS +AGE_MS +WAITERS +HOLDER\nbilling +locked +", Number,
+                " +60000 +\\d+ +0 +\\[\"shop\",7\\]\nidle +unlocked +\\d+ +60000 +- +- +-\n$"]),
     {0, Json, <<>>} = cli(T, A, ["locks", "--prefix", "id", "-o", "json"]),
     ?assertMatch(#{<<"schema">> := <<"quorate.locks/1">>,
                    <<"locks">> := [#{<<"id">> := <<"idle">>}]},
@@ -217,6 +218,38 @@ a_lost_state_is_a_finding(Config) ->
     ?awaitMatch({ok, #{state := saved}}, Acquire(<<"billing">>)),
     ?awaitMatch([], findings(T, A, locks_failed)).
 
+%% Each member shows it. The window of 3 s stands for a minute.
+a_hung_holder_is_visible(Config) ->
+    {T, [A | _] = Members, _} = cluster(Config, 3, ["--health-window-ms", "3000"]),
+    [Hung, Led] = Ids = [<<"hung">>, <<"led">>],
+    [Epoch, _] = [acquire(T, A, Id, ann) || Id <- Ids],
+    Take = fun(Id, Options) -> quorate_ct:on(map_get(worker, T), fun() ->
+        spawn(quorate, with_lock, [Id, fun() -> ok end, Options])
+    end) end,
+    _ = [Take(Led, #{wait => infinity}) || _ <- [1, 2]],
+    _ = [?awaitMatch([#{waiters := 0}, #{waiters := 2}],
+                     ask(T, Member, {quorum_manager, locks}, []))
+         || Member <- Members],
+    ?awaitMatch([_], begin
+        {error, {locked, _}} = ask(T, A, {quorum_manager, acquire_lock}, [Led, #{wait => 100}]),
+        _ = Take(Hung, #{wait => 100}),
+        findings(T, A, lock_stalled)
+    end),
+    _ = [begin
+             [#{detail := Detail, command := Command}] =
+                 ?awaitMatch([_], findings(T, Member, lock_stalled)),
+             ?assertEqual({<<"count: 1, for example: \"hung\"">>, <<"quorate lock show 'hung'">>},
+                          {Detail, Command}),
+             #{<<"locks">> := [#{<<"age">> := Age}]} =
+                 ?awaitMatch(#{<<"locks">> := [#{<<"waiters">> := 2}]},
+                             api(Member, "locks?prefix=led")),
+             ?assert(Age >= 5000)
+         end || Member <- Members],
+    Release = ct_evicting:remedy(T, A, lock_stalled, "lock release"),
+    ?assertMatch({0, _, _}, Release(#{"ID" => "hung"})),
+    ok = ask(T, A, {quorum_manager, await_unlock}, [Hung, Epoch]),
+    _ = [?awaitMatch([], findings(T, Member, lock_stalled)) || Member <- Members].
+
 findings(T, A, Name) ->
     #{findings := All} = ask(T, A, {health_checker, perform_health_check}, []),
     [Finding || #{name := Found} = Finding <- All, Found =:= Name].
@@ -292,6 +325,8 @@ api(#{http := Address}, Path) ->
     Url = binary_to_list(iolist_to_binary(["http://", Address, "/api/", Path])),
     {ok, {{_, 200, _}, _, Body}} = httpc:request(get, {Url, []}, [], [{body_format, binary}]),
     ct_json:decode(Body).
+
+ageless(Rows) -> [maps:remove(age, Row) || Row <- Rows].
 
 ids(Rows) -> [maps:get(id, Row, maps:get(<<"id">>, Row, none)) || Row <- Rows].
 

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-// The locks of plain nodes.
+// Locks, with their holders and waiters.
 
 import {h} from './dom.js';
-import {count, latency, words} from './format.js';
+import {count, duration, latency, words} from './format.js';
 import {card, command, commandLine, empty, heading, link, more, muted, none, pill, searchField, table}
   from './widgets.js';
 
@@ -27,6 +27,8 @@ export default {
           ['Id', (lock) => h('a.id', {href: link('locks', {search: lock.key})}, lock.id)],
           ['Status', (lock) => pill(TONES[lock.status], words(lock.reason || lock.status))],
           ['Holder', holder],
+          ['Held for', ({age}) => (age === undefined ? none() : duration(age)), 'number'],
+          ['Waiters', ({waiters}) => (waiters === undefined ? none() : count(waiters)), 'number'],
           ['TTL', (lock) => (lock.was_acquired ? latency(lock.ttl) : none()), 'number optional'],
           ['Epoch', (lock) => h('span.id.muted', lock.epoch), 'number optional'],
         ], locks)),

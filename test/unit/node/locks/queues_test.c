@@ -242,6 +242,12 @@ static void waiters_leave_room_for_renewals(void **state)
                                 "renew_lock", "[\"x\", %" PRIu64 "]", epoch),
                             "ok");
     }
+    /* A free id needs no room in a queue. */
+    for (size_t i = 0; i < FIXTURE_MEMBERS; i++) {
+        assert_has(ask(t.f, t.callers[i], "quorum_manager", "acquire_lock",
+                       "[\"free%zu\", " WAIT "]", i),
+                   "{ok,");
+    }
 }
 
 /* It may have got the lock, so the answer is not `no_quorum`. */
