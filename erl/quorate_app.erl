@@ -18,7 +18,7 @@ start(_, _) ->
 
 -spec prep_stop(term()) -> ok.
 prep_stop(_) ->
-    quorate_leaving:announce().
+    quorate_shutdown:prepare().
 
 -spec stop(term()) -> ok.
 stop(_) ->

@@ -53,7 +53,7 @@ kill_late(Entries, #state{table = Table} = State) ->
                    {ok, #{lingers := false} = Entry}
                        <- [quorate_sandbox_table:find(Sandbox, Table)]],
     Options = #{patience => ?PATIENCE_MS},
-    End = case quorate_process_tree:reap([target(Entry) || Entry <- Late], Options) of
+    End = case quorate_descendants:kill_sandboxes([target(Entry) || Entry <- Late], Options) of
               ok -> fun gone/4;
               {left, _} -> fun await_end/4
           end,
@@ -108,8 +108,8 @@ end_leased(Why, #state{table = Table, fence = Fence} = State) ->
 -spec end_rest() -> ok.
 end_rest() ->
     Rows = quorate_node_table:list(),
-    ok = quorate_process_tree:reap_all([{[Sandbox], Leader}
-                                        || #{sandbox := Sandbox, leader := Leader} <- Rows], []),
+    ok = quorate_descendants:kill_urgently(
+           [{[Sandbox], Leader} || #{sandbox := Sandbox, leader := Leader} <- Rows], []),
     delete(Rows).
 
 %% @doc Ends everything that runs here. The fence does it, and waits for the ends.
@@ -163,7 +163,7 @@ cause({Kind, _}) -> Kind.
 %% Kills a sandbox. Doesn't wait long for processes in native code, because the lease needs
 %% the agent.
 kill_entry(Entry, Cause, End, State) ->
-    case quorate_process_tree:reap([target(Entry)], #{timeout => ?KILL_MS}) of
+    case quorate_descendants:kill_sandboxes([target(Entry)], #{timeout => ?KILL_MS}) of
         ok -> gone(Entry, Cause, End, State);
         {left, _} -> await_end(Entry, Cause, End, State)
     end.

@@ -82,7 +82,8 @@ child(Fence, Leader, Child) -> tell(Fence, {child, Leader, Child}).
 -spec bind(pid(), pid()) -> ok.
 bind(Fence, Leader) -> tell(Fence, {bind, Leader}).
 
-%% @doc Adds a process with a registered name, which depends on the lease too.
+%% @doc Adds a process with a registered name, which depends on the lease too. It is killed with
+%% all that belongs to it (quorate_descendants).
 -spec name(pid(), pid()) -> ok.
 name(Fence, Pid) -> tell(Fence, {name, Pid}).
 
@@ -122,7 +123,8 @@ init(Agent) ->
     _ = process_flag(trap_exit, true),
     ok = quorate_os:hold_clock(),
     %% Loads the code now, because the code server may not get to run later.
-    ok = code:ensure_modules_loaded([quorate_process_tree]),
+    ok = code:ensure_modules_loaded([quorate_descendants, quorate_process_tree,
+                                     quorate_port_programs, quorate_os_files, string, timer]),
     loop(#state{agent = Agent, overrun = quorate_overrun:start_link()}).
 
 %% Internals
@@ -241,8 +243,8 @@ goes_on(#entry{mode = strong}) -> false.
 
 finish(Why, Bound, #state{entries = Entries, names = Names} = State) ->
     ok = watch(budget_begins(Why, State), State),
-    ok = quorate_process_tree:reap_all(lists:map(fun target/1, maps:to_list(Bound)),
-                                       maps:keys(Names)),
+    ok = quorate_descendants:kill_urgently(lists:map(fun target/1, maps:to_list(Bound)),
+                                           maps:keys(Names)),
     ok = watch(infinity, State),
     lists:foreach(fun(Leader) -> true = exit(Leader, kill) end, maps:keys(Bound)),
     ok = record(Why, map_size(Bound), State),

@@ -14,7 +14,8 @@
 %%
 %% Servers whose tasks or jobs have time left keep running, and take steps 3 and 4 after the other
 %% sandboxes. On a node that stops, no job begins. If no callee would get a next owner, step 1 also
-%% waits for that work, as long as no final checkpoint and no handover needs the time.
+%% waits for that work and for functions under a lock, as long as no final checkpoint and no
+%% handover needs the time.
 %%
 %% The same holds for trees with running work. But if no callee would get a next owner, step 1
 %% always waits for them, since they may call sandboxes that they have to be saved with.
@@ -61,11 +62,14 @@ run(Agent, Entries, Limits) ->
               end,
     Marks = maps:from_list([{Id, Mark} || not IsHeld, Id <- quorate_task_table:ids(),
                                           Mark <- quorate_task_table:mark([Id])]),
-    Rest = case awaited_first(Marks, Working, Entries) of
-               [] ->
+    Rest = case {awaited_first(Marks, Working, Entries), not IsHeld andalso locks_first(Entries)} of
+               {[], false} ->
                    Limits;
-               Awaited ->
-                   Wait = fun() -> quorate_task_wait:await(Awaited, Deadlines) end,
+               {Awaited, AwaitsLocks} ->
+                   Wait = fun() ->
+                       _ = quorate_task_wait:await(Awaited, Deadlines),
+                       AwaitsLocks andalso quorate_lock_sup:await_functions(JobsUntil)
+                   end,
                    ok = with_checkpoints(Wait, Entries),
                    quorate_pacer:rest(Limits)
            end,
@@ -101,6 +105,10 @@ awaited_first(Marks, [], Entries) ->
     [Mark || map_size(Marks) > 0, waits_first(Entries), Mark <- maps:values(Marks)];
 awaited_first(Marks, Trees, _) ->
     [Mark || is_last_worker(), Mark <- maps:values(maps:with(Trees, Marks))].
+
+locks_first(Entries) ->
+    quorate_leaving:is_announced() andalso quorate_lock_sup:has_functions()
+        andalso waits_first(Entries).
 
 waits_first(Entries) ->
     not lists:any(fun(#{id := Id}) -> quorate_node_table:is_unsaved(Id) end, Entries)

@@ -11,13 +11,14 @@
 -module(quorate_os).
 
 -export([clock/0, hold_clock/0, identity/0, capacity/0, processes_max/0, cpu_sample/1,
-         cpu_percent/2, memory/1, memory/2, is_alive/1, is_process/2]).
+         cpu_percent/2, memory/1, memory/2, is_alive/1, is_process/2, process/1]).
 
--export_type([identity/0, cpu_sample/0, memory/0]).
+-export_type([identity/0, cpu_sample/0, memory/0, process/0]).
 
 -type identity() :: #{host => binary(), pid => pos_integer(),
                       start_time => non_neg_integer(), boot_id => binary(),
                       pid_namespace => binary()}.
+-type process() :: #{pid | parent | group | session | start_time := non_neg_integer()}.
 -opaque cpu_sample() :: {quorate_cpuset:ticks(),
                          quorate_cgroup:cpu() | none, Microseconds :: integer()}.
 -type memory() :: {Percent :: 0..100, Free :: non_neg_integer() | infinity}.
@@ -124,10 +125,19 @@ memory(Groups, Proc) ->
 %% @doc Returns whether an operating-system process runs, if `/proc' tells. In a container an
 %% ended process may stay listed until its exit status is read.
 -spec is_alive(non_neg_integer()) -> boolean().
-is_alive(OsPid) ->
+is_alive(OsPid) -> process(OsPid) =/= error.
+
+%% @doc Describes an operating-system process that {@link is_alive/1}.
+-spec process(non_neg_integer()) -> {ok, process()} | error.
+process(OsPid) ->
     case stat("/proc/" ++ integer_to_list(OsPid) ++ "/stat") of
-        {ok, [State | _]} -> State =/= <<"Z">> andalso State =/= <<"X">>;
-        error -> false
+        {ok, [State, Parent, Group, Session | _] = Fields}
+          when State =/= <<"Z">>, State =/= <<"X">> ->
+            {ok, #{pid => OsPid, parent => binary_to_integer(Parent),
+                   group => binary_to_integer(Group), session => binary_to_integer(Session),
+                   start_time => binary_to_integer(lists:nth(20, Fields))}};
+        _ ->
+            error
     end.
 
 %% @doc Returns whether an operating-system process runs and started at this time. Another process

@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc Kills all processes of sandboxes, regardless of links, trapped exits, supervisors and
-%% shutdown times.
+%% shutdown times. Call it through quorate_descendants, which also ends their programs.
 %%
 %% A process belongs to a sandbox if it has the sandbox's group leader, or if its parent
 %% belongs to the sandbox. So parents are remembered after their exit. A process whose parent
@@ -18,15 +18,15 @@
 %% would grow faster than it is done.
 -module(quorate_process_tree).
 
--export([reap/2, reap_all/2]).
+-export([reap/2, reap_all/1]).
 -export([reaper/2, helper/2]).
 
--export_type([target/0]).
+-export_type([target/0, options/0, result/0]).
 
 -type target() :: {Roots :: [pid()], Leader :: pid()}.
 %% The known processes of a sandbox, alive or not, and its group leader.
 -type options() :: #{spare => [pid()], patience => timeout(), timeout => timeout(),
-                     is_urgent => boolean()}.
+                     is_urgent => boolean(), before_kill => fun(() -> term())}.
 -type result() :: ok | {left, Leaders :: [pid()]}.
 -type seen() :: {pid(), GroupLeader :: pid(), Parent :: pid() | undefined}.
 
@@ -48,6 +48,7 @@
          is_last = false :: boolean(),              % so far this search may be the last one
          searches = 0 :: non_neg_integer(),
          patience :: timeout(),
+         before_kill :: fun(() -> term()) | none,
          is_urgent :: boolean()}).
 
 %% @doc Kills all processes of the targets, except the caller and the group leaders. `ok' means
@@ -55,10 +56,11 @@
 %% to try again. The result names the targets whose killed processes have not exited.
 %%
 %% ```
-%%   spare       further processes that stay
-%%   patience    gives up after this many ms without progress
-%%   timeout     gives up after this many ms in all
-%%   is_urgent   runs at priority max, and examines all processes without asking the index
+%%   spare        further processes that stay
+%%   patience     gives up after this many ms without progress
+%%   timeout      gives up after this many ms in all
+%%   is_urgent    runs at priority max, and examines all processes without asking the index
+%%   before_kill  is called when the search finds its first process
 %% '''
 -spec reap([target()], options()) -> result().
 reap([], _) ->
@@ -78,14 +80,12 @@ reap(Targets, Options) ->
         error:system_limit -> run(Work, Options#{spare => Spare})
     end.
 
-%% @doc Kills all processes of the targets urgently, and single processes without their children.
-%% Waits until all have exited.
--spec reap_all([target()], [pid()]) -> ok.
-reap_all(Targets, Singles) ->
-    lists:foreach(fun(Pid) -> true = exit(Pid, kill) end, Singles),
+%% @doc Kills all processes of the targets urgently. Waits until all have exited.
+-spec reap_all([target()]) -> ok.
+reap_all(Targets) ->
     case reap(Targets, #{is_urgent => true}) of
-        ok -> lists:foreach(fun await_exit/1, Singles);
-        {left, _} -> reap_all(Targets, Singles)
+        ok -> ok;
+        {left, _} -> reap_all(Targets)
     end.
 
 %% @private
@@ -106,11 +106,6 @@ helper(Pids, Position) ->
 priority(true) -> {priority, max};
 priority(false) -> {priority, high}.
 
-%% One at a time: the receive of a new reference skips the older messages.
-await_exit(Pid) ->
-    Ref = erlang:monitor(process, Pid),
-    receive {'DOWN', Ref, process, _, _} -> ok end.
-
 await(Reaper, Timeout) ->
     Ref = erlang:monitor(process, Reaper),
     Reaper ! monitored,
@@ -130,6 +125,7 @@ run({Roots, Leaders}, #{spare := Spare} = Options) ->
                                 spared = maps:from_keys([self() | Spare], true),
                                 known = Known, alive = Known,
                                 patience = maps:get(patience, Options, infinity),
+                                before_kill = maps:get(before_kill, Options, none),
                                 is_urgent = maps:get(is_urgent, Options, false)})).
 
 watch(Pid) ->
@@ -192,6 +188,9 @@ kill_if_member({Pid, Leader, Parent}, #reap{leaders = Leaders, known = Known} = 
         #{} -> Reap
     end.
 
+kill(Pid, Leader, #reap{before_kill = Before} = Reap) when Before =/= none ->
+    _ = Before(),
+    kill(Pid, Leader, Reap#reap{before_kill = none});
 kill(Pid, Leader, #reap{known = Known, alive = Alive} = Reap) ->
     true = exit(Pid, kill),
     _ = watch(Pid),

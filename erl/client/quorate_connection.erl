@@ -21,14 +21,14 @@
 -module(quorate_connection).
 -behaviour(gen_server).
 
--export([start_link/0, open/1, call/4, call_directly/4]).
+-export([start_link/0, open/1, call/4, call_directly/4, in_name_of/2]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 -export([hold/2]).
 
 -export_type([pending/0]).
 
 %% Each call to a member runs these.
--compile({inline, [way/2, from/2, send/5, encode/1]}).
+-compile({inline, [way/2, from/2, caller/0, send/5, encode/1]}).
 
 %% Counts the calls under way.
 -type pending() :: atomics:atomics_ref().
@@ -83,11 +83,18 @@ call(Member, Cluster, Request, Timeout) ->
 -spec call_directly(node(), cluster(), term(), timeout()) ->
           {answer, term()} | closed | lost | late.
 call_directly(Member, Cluster, Request, Timeout) ->
-    Way = {for, self()},
+    Way = {for, caller()},
     Call = fun() -> call({{quorate, Member}, Member}, Cluster, Request, Timeout, Way) end,
     try quorate_remote:run(Call, Timeout)
     catch error:{erpc, timeout} -> late
     end.
+
+%% @doc Runs a function whose calls name another process as their caller. A member ends a long wait
+%% when that process exits. The answers go to an alias, and so to the calling process.
+-spec in_name_of(pid(), fun(() -> Result)) -> Result.
+in_name_of(Pid, Fun) ->
+    undefined = put(?MODULE, Pid),
+    try Fun() after erase(?MODULE) end.
 
 -spec init([]) -> {ok, undefined}.
 init([]) ->
@@ -151,7 +158,13 @@ call({Connection, Member}, Cluster, Request, Timeout, Way) ->
     end.
 
 %% The tag names the cluster that the call is for.
-from(Ref, Cluster) -> {self(), [[alias | Ref] | {cluster, Cluster}]}.
+from(Ref, Cluster) -> {caller(), [[alias | Ref] | {cluster, Cluster}]}.
+
+caller() ->
+    case get(?MODULE) of
+        undefined -> self();
+        Pid -> Pid
+    end.
 
 %% Alone it is what gen_server:call/3 sends.
 send(alone, _, Member, From, Request) ->

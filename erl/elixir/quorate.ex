@@ -114,6 +114,9 @@ defmodule Quorate do
   the name is free, and the supervisor does not count that as a failure. The command `quorate names`
   shows where it runs, as does `node(GenServer.whereis(name))`.
 
+  The child needs a name `{:via, Quorate, name}`. If it hasn't asked for such a name 500 ms after
+  its start, it is stopped, and the start fails with `{:no_cluster_name, text}`.
+
       iex> name = {:via, Quorate, :clock}
       iex> clock = %{id: :clock, start: {Agent, :start_link, [fn -> 12 end, [name: name]]}}
       iex> {:ok, supervisor} = Supervisor.start_link([Quorate.singleton(clock)], strategy: :one_for_one)
@@ -682,8 +685,8 @@ defmodule Quorate do
   end
 
   @doc """
-  Waits for the [lock](locks.md) of an id, runs the function, and releases the lock. Callers get
-  their turns in the order of their arrival.
+  Waits for the [lock](locks.md) of an id, runs the function, and releases the lock. Queued
+  callers get their turns in order.
 
       iex> Quorate.with_lock("invoice:42", fn -> :sent end)
       {:ok, :sent}
@@ -691,13 +694,15 @@ defmodule Quorate do
       {:ok, true}
 
   The function runs in its own process, which inherits `$callers` and the Logger metadata. That
-  process and its linked descendants are ended before the lock is released or can expire, and if the
-  caller exits. An exception is raised again in the caller.
+  process, its linked descendants and the programs behind their ports are ended before the lock is
+  released or can expire, and if the caller exits. An exception is raised again in the caller.
 
   Options:
 
     * `:wait` - how long to wait for the lock, also through an outage: milliseconds or `:infinity`
       (60,000)
+    * `:timeout` - how long the function may run, in milliseconds. It is then ended, and the result
+      is `{:error, {:lock_lost, :function_timeout}}`. There is no limit by default
     * `:ttl` - how long the lock outlasts a crashed node, from 1,000 to 60,000 ms (10,000). The
       function may run for any time
     * `:state` - if `true`, the function's argument has the last saved `:state`, if there is one,
@@ -713,7 +718,8 @@ defmodule Quorate do
           {:ok, result} | {:error, reason()}
         when result: term()
   def with_lock(id, fun, options \\ %{}) do
-    with :ok <- Options.check_id(id), do: :quorate.with_lock(id, fun, Options.of_lock(options))
+    with :ok <- Options.check_id(id),
+         do: :quorate.with_lock(id, fun, Options.of_function(options))
   end
 
   @doc """

@@ -44,6 +44,7 @@ boot(Policy) ->
            catch error:Reason -> quorate_isolated_host:cannot("~ts: ~0tp", [Keeper, Reason])
            end,
     ok = quorate_keepers:watch(Port),
+    ok = quorate_descendants:spare_port(Port),
     <<$L, Name/binary>> = await($L, #vm{port = Port}),
     Vm = connect(Name, Policy, #vm{port = Port, code = maps:get(code, Plan)}),
     booted = await(frame, Vm),

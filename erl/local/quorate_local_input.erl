@@ -71,6 +71,7 @@ bytes(Term, Max, What) ->
 is_valid(rf, Rf) -> is_integer(Rf) andalso Rf >= 1 andalso Rf =< 7;
 is_valid(ttl, Ms) -> is_integer(Ms) andalso Ms >= 1000 andalso Ms =< 60000;
 is_valid(wait, Ms) -> is_integer(Ms) andalso Ms >= 0 andalso Ms =< 3600000;
+is_valid(ticket, Pid) -> is_pid(Pid);
 is_valid(ephemeral, Value) -> is_boolean(Value);
 is_valid(holder, Holder) -> byte_size(quorate_untrusted:encode(Holder)) - 1 =< 512;
 is_valid(priority, Priority) -> is_integer(Priority) andalso Priority >= 0 andalso Priority =< 9;

@@ -22,10 +22,12 @@
                holder :: term(),
                was_acquired :: boolean(),
                expiry :: reference() | undefined, % its timer, while it is held
+               since :: integer() | undefined,    % when it was granted
                waiters = queue:new() :: queue:queue(reference()),
                standbys = [] :: [reference()]}).
 
-%% A call of acquire_lock or await_unlock. Its key is the monitor of its caller.
+%% A call of acquire_lock or await_unlock. Its key is the monitor of its caller, or of its ticket
+%% (quorate_lock_renewer).
 -record(waiter, {id :: quorate:id(),
                  from :: gen_server:from(),
                  options :: map(),
@@ -72,7 +74,7 @@ counts(#locks{records = Records}) ->
 -spec call({atom(), [term()]}, gen_server:from(), IsSandbox :: fun((term()) -> boolean()), locks(),
            store()) -> {term() | later, locks(), store()} | none.
 call({acquire_lock, [Id, Given]}, From, IsSandbox, Locks, Store) ->
-    Options = quorate_local_input:options(Given, [ttl, holder, rf, wait, ephemeral]),
+    Options = quorate_local_input:options(Given, [ttl, holder, rf, wait, ephemeral, ticket]),
     ok = refuse_if(IsSandbox(Id), already_exists),
     acquire(quorate_local_input:id(Id), Options, From, Locks, Store);
 call({replicate_state, [Id, State]}, _, IsSandbox, Locks, Store) ->
@@ -165,11 +167,14 @@ row(#lock{number = Number} = Lock) ->
     Row = #{id => Lock#lock.id, status => unlocked, epoch => Lock#lock.epoch, holder => undefined,
             ttl => Lock#lock.ttl, was_acquired => Lock#lock.was_acquired},
     case is_held(Lock) of
-        true when Number =:= ephemeral ->
-            Row#{status := locked, holder := Lock#lock.holder, ephemeral => true};
-        true -> Row#{status := locked, holder := Lock#lock.holder};
+        true when Number =:= ephemeral -> (held_row(Row, Lock))#{ephemeral => true};
+        true -> held_row(Row, Lock);
         false -> Row
     end.
+
+held_row(Row, #lock{holder = Holder, since = Since, waiters = Waiters}) ->
+    Row#{status := locked, holder := Holder, age => quorate_deadline:now_ms() - Since,
+         waiters => queue:len(Waiters)}.
 
 list(Options, #locks{records = Records}) ->
     [After, Prefix] = [case maps:get(Key, Options, <<>>) of
@@ -209,7 +214,8 @@ grant(Id, Options, Waited, Locks, Before) ->
                  {ok, State, _} -> Grant#{state => State};
                  {error, not_found} -> Grant
              end,
-    Held = extend(Lock#lock{holder = maps:get(holder, Options, undefined)}),
+    Held = extend(Lock#lock{holder = maps:get(holder, Options, undefined),
+                            since = quorate_deadline:now_ms()}),
     {{ok, Answer}, put_lock(Held, Locks), Store}.
 
 extend(#lock{id = Id, ttl = Ttl, expiry = Earlier} = Lock) ->
@@ -254,7 +260,7 @@ pass_on(Id, {{value, Key}, Others}, Locks, Store) ->
 %% Internals: waiters
 
 add_waiter(Id, {Caller, _} = From, Options, Ms, #locks{waiters = Waiters} = Locks) ->
-    Key = erlang:monitor(process, Caller, [{tag, ?MODULE}]),
+    Key = erlang:monitor(process, maps:get(ticket, Options, Caller), [{tag, ?MODULE}]),
     Timer = erlang:start_timer(min(Ms, maps:get(timeout, Options, Ms)), self(),
                                {?MODULE, {wait, Key}}),
     Waiter = #waiter{id = Id, from = From, options = Options, timer = Timer,

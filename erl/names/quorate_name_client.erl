@@ -5,16 +5,36 @@
 %% member does.
 -module(quorate_name_client).
 
--export([register/3, unregister/2, if_alive/1, life/1, ask_its_node/2]).
+-export([register/3, unregister/2, if_alive/1, life/1, ask_its_node/2, seeks_name/1]).
 
 -define(TIMEOUT_MS, 5000).
 %% Timeout for asking a process's node whether the process has ended.
 -define(ASK_MS, 500).
+%% In the dictionary of a process that has asked for a name for itself, until it gets one.
+-define(SEEKS_NAME, '$quorate_seeks_name').
 
 %% @doc See {@link quorate:register/3}.
 -spec register(quorate:name(), pid(), map()) ->
           quorate:result(quorate:epoch()) | {error, {badarg, not_a_worker | not_alive}}.
 register(Name, Pid, Meta) ->
+    _ = Pid =:= self() andalso put(?SEEKS_NAME, true),
+    Result = claim(Name, Pid, Meta),
+    _ = Pid =:= self() andalso element(1, Result) =:= ok andalso erase(?SEEKS_NAME),
+    Result.
+
+%% @doc Returns whether a process has a name, or has asked for one.
+-spec seeks_name(pid()) -> boolean().
+seeks_name(Pid) -> has_asked(Pid) orelse quorate_name_monitor:names_of(Pid) =/= [].
+
+has_asked(Pid) when node(Pid) =:= node() ->
+    case process_info(Pid, dictionary) of
+        {dictionary, Dictionary} -> lists:keymember(?SEEKS_NAME, 1, Dictionary);
+        undefined -> false
+    end;
+has_asked(_) ->
+    false.
+
+claim(Name, Pid, Meta) ->
     %% All calls of one registration share a deadline.
     Until = quorate_deadline:in(?TIMEOUT_MS),
     ok = quorate_mode:await_member(?TIMEOUT_MS),

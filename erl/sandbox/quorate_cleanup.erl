@@ -46,7 +46,8 @@ sweep(Leader, Roots, When) ->
         gen_server:call(?MODULE, {sweep, {Roots, Leader}, When}, infinity)
     catch
         exit:_ ->
-            outcome(quorate_process_tree:reap([{Roots, Leader}], #{patience => ?PATIENCE_MS}))
+            outcome(quorate_descendants:sweep_sandboxes([{Roots, Leader}],
+                                                        #{patience => ?PATIENCE_MS}))
     end.
 
 %% @doc Sweeps until all processes have exited, however long that takes, in a process that is
@@ -117,9 +118,9 @@ look(Asked) ->
     end.
 
 reap(Asked) ->
-    quorate_process_tree:reap([Target || {_, Target} <- Asked],
-                              #{spare => [Pid || {{Pid, _}, _} <- Asked],
-                                patience => ?PATIENCE_MS}).
+    quorate_descendants:sweep_sandboxes([Target || {_, Target} <- Asked],
+                                        #{spare => [Pid || {{Pid, _}, _} <- Asked],
+                                          patience => ?PATIENCE_MS}).
 
 outcome(ok) -> ok;
 outcome({left, _}) -> left.

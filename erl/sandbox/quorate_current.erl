@@ -32,7 +32,7 @@ write(Id, Epoch, State, Options) ->
 save(Given, State) ->
     case {quorate_node_table:id(Given), quorate_node_table:context(group_leader())} of
         {{ok, Id}, {ok, Id, Epoch}} -> write(Id, Epoch, State, #{});
-        _ -> quorate_locks:write_unowned(Given, State)
+        _ -> quorate_locks:write_unowned(quorate_lock_scope:enter(Given), State)
     end.
 
 %% @doc See {@link quorate:set_timer/3}.

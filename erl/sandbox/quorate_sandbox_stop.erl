@@ -295,7 +295,7 @@ stop_child(_, #state{pid = undefined}) ->
     stopped;
 stop_child(Freeze, #state{pid = Pid, child = #{restart := Restart}} = State) ->
     {WasAlive, Exit} = case is_process_alive(Pid) of
-                           true -> {true, signal(Freeze, State)};
+                           true -> {true, with_programs(Freeze, State)};
                            false -> {false, await_exit(Pid, quorate_freeze:new(), ?EXIT_MS)}
                        end,
     case {is_own_exit(WasAlive, State), Exit} of
@@ -317,6 +317,13 @@ is_own_exit(WasAlive, #state{id = Id, options = Options}) ->
         none -> not WasAlive orelse is_map_key(isolation, Options); % quorate_inside_child:stop/1
         Status -> Status =:= root_exited
     end.
+
+%% The child's exit closes its ports, after which nothing leads to their programs.
+with_programs(Freeze, #state{pid = Pid} = State) ->
+    Noted = quorate_descendants:note(Pid),
+    Exit = signal(Freeze, State),
+    _ = quorate_descendants:has_programs(Noted) andalso quorate_descendants:stop_noted(Noted, 0),
+    Exit.
 
 %% Without automatic checkpoints nothing is lost if the servers keep running while they terminate.
 signal(_, #state{child = #{shutdown := brutal_kill}}) ->

@@ -2,6 +2,8 @@
 %% The messages that callers and servers send each other, also between nodes of different releases.
 %% Private to the modules below this folder.
 
+-include("../base/servers/quorate_server_marks.hrl").
+
 %% A call is `{?REQUEST, {call, Request} | delete | view | tasks | runs | {clock, Offset}, Meta}'.
 %% The answer is `{ok, Reply}', `{error, Reason}', or `{retry, Reason}' if the request didn't run
 %% and may succeed soon. A cast is `{?REQUEST, Request, Meta}'.
@@ -16,8 +18,6 @@
 -define(NESTED, '$quorate_nested').
 %% The tag of the messages for a server's outbox, and the key of its durable timer.
 -define(OUTBOX, '$outbox').
-%% In the dictionaries of a server's process and of its tasks.
--define(IDENTITY, '$quorate_server_identity').
 %% quorate_explore_hooks:is_explored/0, without the cost of a function call for each request.
 -define(IS_EXPLORED, (get('$quorate_explore') =/= undefined)).
 

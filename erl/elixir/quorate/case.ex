@@ -13,7 +13,7 @@ defmodule Quorate.Case do
         end
       end
 
-  Each test has its own keys and subscriptions, so tests may use the same keys at the same time.
+  Each test has its own keys, locks and subscriptions, so tests may use the same ids at once.
   Its servers are deleted when it ends. The keys are shared with the servers that the test calls,
   with its tasks, with processes from `start_supervised/2`, and with those given to `allow/1`.
 
@@ -125,6 +125,7 @@ defmodule Quorate.Case do
     fn ->
       :ok = :quorate_server_table.delete_scope(scope)
       delete_all(scope, scope)
+      :quorate_lock_scope.delete_all(scope)
     end
   end
 

@@ -55,6 +55,13 @@ defmodule Quorate.Options do
 
   def of_lock(options), do: to_map(options)
 
+  # Elsewhere `timeout: :infinity` stands for an hour.
+  @spec of_function(Enumerable.t()) :: map()
+  def of_function(options) do
+    map = of_lock(options)
+    if Map.new(options)[:timeout] == :infinity, do: Map.delete(map, :timeout), else: map
+  end
+
   defguardp is_module_spec(spec) when is_atom(spec) or tuple_size(spec) == 2
 
   # The argument of change_sandbox. A new specification starts under the present policy.

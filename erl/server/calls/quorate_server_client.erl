@@ -84,7 +84,7 @@ request(Server, Body, Options) ->
 %% A request from a server's callback is `nested': quorate_server_nested notes its outcome, and
 %% checks a call for deadlocks.
 request(#call{meta = Meta} = Call) ->
-    case quorate_server_nested:is_server() of
+    case quorate_server_nested:is_nested() of
         true ->
             Nested = Call#call{meta = Meta#{nested => true}},
             quorate_server_nested:track(fun() -> from_server(Nested) end);

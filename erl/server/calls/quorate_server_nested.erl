@@ -12,8 +12,8 @@
 %% that on to a caller that is a server too.
 -module(quorate_server_nested).
 
--export([become_server/1, is_server/0, before_callback/1, after_callback/0, call/3]).
--export([track/1, attempted/1, cause/1, has_effect/0, answer/2]).
+-export([become_server/1, is_server/0, is_nested/0, before_callback/1, after_callback/0]).
+-export([call/3, track/1, attempted/1, cause/1, has_effect/0, answer/2]).
 
 -include("../quorate_server.hrl").
 
@@ -22,10 +22,9 @@
 %% that exception.
 -type calls() :: #{has_effect := boolean(), error => term()}.
 
-%% Keys of the process dictionary: calls(); the id of this server; and the function that commits the
-%% batch, which is replaced by its result once it has run.
+%% Keys of the process dictionary: calls(); and the function that commits the batch, which is
+%% replaced by its result once it has run.
 -define(CALLS, '$quorate_server_calls').
--define(SERVER, '$quorate_server').
 -define(COMMIT, '$quorate_server_commit').
 %% A server that has just got its reply still looks as if it waited, so a cycle has to last.
 -define(CONFIRM_MS, 10).
@@ -39,7 +38,12 @@ become_server(Id) ->
     ok.
 
 -spec is_server() -> boolean().
-is_server() -> get(?SERVER) =/= undefined.
+is_server() -> is_binary(get(?SERVER)).
+
+%% @doc Returns whether a server waits for the calls of this process: it is that server, or runs a
+%% function under a lock for one of its callbacks.
+-spec is_nested() -> boolean().
+is_nested() -> get(?SERVER) =/= undefined.
 
 %% @doc Forgets the calls of the last callback, and leaves the function that commits the open batch,
 %% in case the next callback calls a server.
@@ -60,7 +64,7 @@ after_callback() ->
 %% @doc Makes a call to the server `Target', from another server.
 -spec call(quorate:id(), integer(), fun(() -> Result)) -> Result | {error, term()}.
 call(Target, Until, Call) ->
-    case get(?SERVER) of
+    case server_id(get(?SERVER)) of
         Target -> {error, {deadlock, [Target, Target]}};
         Id -> from_server(commit(get(?COMMIT)), {Id, Target, Until}, Call)
     end.
@@ -122,6 +126,9 @@ answer(Exception, Meta) ->
     end.
 
 %% Internals
+
+server_id({for, Id}) -> Id;
+server_id(Id) -> Id.
 
 calls() ->
     case get(?CALLS) of

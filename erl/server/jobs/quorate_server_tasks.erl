@@ -78,11 +78,11 @@ take(Task, #server{tasks = Tasks} = Server) ->
 died(Task, Reason, Server) ->
     case find(Task, Server) of
         #run{job = {_, _}, name = Name} = Run ->
-            ok = quorate_server_run_tree:kill_orphans(Task),
+            ok = quorate_server_run_tree:kill(Task),
             quorate_server_callback:report(job, #{task => Name, run => Run},
                                            {exception, exit, Reason, []});
         #run{} ->
-            quorate_server_run_tree:kill_orphans(Task);
+            quorate_server_run_tree:kill(Task);
         none ->
             ok
     end.
@@ -208,7 +208,7 @@ kill_named(Name, #tasks{names = Names} = Tasks) when is_map_key(Name, Names) ->
     true = unlink(Pid),
     ok = receive
              {'EXIT', Pid, normal} -> ok;
-             {'EXIT', Pid, _} -> quorate_server_run_tree:kill_orphans(Pid)
+             {'EXIT', Pid, _} -> quorate_server_run_tree:kill(Pid)
          after 0 ->
              quorate_server_run_tree:kill(Pid)
          end,

@@ -224,7 +224,7 @@ tell_exit(Caller, {ok, Wrapper}) ->
     exited.
 
 end_all(Leader) ->
-    ok = quorate_process_tree:reap_all([{[], Leader}], []),
+    ok = quorate_descendants:kill_urgently([{[], Leader}], []),
     true = exit(Leader, kill),
     ok.
 

@@ -53,7 +53,7 @@ try no_epoch_between_holders c_src/command/command_locks.c \
     's/lock_option_of(sandbox->options).was_acquired/false/' check not_linearizable
 try last_waiter_first c_src/node/locks/queues.c 's/link)->request->number >$/link)->request->number </' \
     check overtaken
-try children_run_on erl/locks/quorate_lock_guard.erl 's/ok = quorate_descendants:kill_below(.*/ok,/' \
+try children_run_on erl/locks/quorate_lock_guard.erl 's/stop(\[Runner\], #{spare/stop([], #{spare/' \
     check runs_overlap
 # The deadline matters only when renewals fail. Few faults cause that, so the mutant stops them.
 try deadline_is_late erl/locks/quorate_lock_guard.erl 's/HeldUntil - margin(State)/HeldUntil + 9000/

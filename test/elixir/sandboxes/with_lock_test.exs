@@ -49,6 +49,32 @@ defmodule Quorate.WithLockTest do
     assert Process.alive?(registry)
   end
 
+  test "a supervised task and the program of a task end with a function that raises" do
+    supervisor = start_supervised!(Task.Supervisor)
+    file = Path.join(System.tmp_dir!(), "pid-#{System.unique_integer([:positive])}")
+    text = "echo $$ >$0.new; mv $0.new $0; exec sleep 100"
+    script = fn -> System.cmd("sh", ["-c", text, file]) end
+    test = self()
+
+    assert_raise RuntimeError, fn ->
+      Quorate.with_lock("supervised", fn ->
+        send(test, Task.Supervisor.async(supervisor, script))
+        Stream.interval(5) |> Enum.find(fn _ -> File.exists?(file) end)
+        raise "failed"
+      end)
+    end
+
+    assert_received %Task{pid: task}
+    refute Process.alive?(task)
+    refute file |> File.read!() |> String.trim() |> String.to_integer() |> :quorate_os.is_alive()
+    assert Process.alive?(supervisor)
+    File.rm!(file)
+  end
+
+  test "timeout: :infinity is no limit, and not the hour of other calls" do
+    assert Quorate.Options.of_function(timeout: :infinity, wait: 1) == %{wait: 1}
+  end
+
   test "a task of the function can't wait for the same lock" do
     again = fn -> Quorate.with_lock("again", fn -> :never end, wait: :infinity) end
     in_task = fn fun -> fn -> fun |> Task.async() |> Task.await(:infinity) end end
@@ -64,5 +90,18 @@ defmodule Quorate.WithLockTest do
   defp sleep_trapping do
     Process.flag(:trap_exit, true)
     Process.sleep(:infinity)
+  end
+end
+
+defmodule Quorate.WithLockCaseTest do
+  use ExUnit.Case, async: true
+  use Quorate.Case
+
+  for name <- ["one", "another"] do
+    test "#{name} test has its own lock and state" do
+      count = &{Map.get(&1, :state), Quorate.save_lock_state(&1, :used)}
+      assert Quorate.with_lock("monthly", count, state: true) == {:ok, {nil, :ok}}
+      assert Quorate.with_lock("monthly", count, state: true) == {:ok, {:used, :ok}}
+    end
   end
 end

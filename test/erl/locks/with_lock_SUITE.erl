@@ -49,7 +49,7 @@ it_leaves_nothing(Config) -> on_node(Config, fun() ->
         ?assertEqual({[Caller], #{request => 7}}, {get('$callers'), logger:get_process_metadata()}),
         {Epoch, quorate:lock_info(Id)}
     end),
-    ?assertMatch({ok, #{status := locked, epoch := First, ephemeral := true}}, Info),
+    ?assertMatch({ok, #{status := locked, epoch := First, ephemeral := true, age := _}}, Info),
     ?assertEqual({error, not_found}, quorate:lock_info(Id)),
     ?assertMatch({ok, Next} when Next > First, quorate:with_lock(Id, fun(#{epoch := E}) -> E end)),
     ?assertEqual({messages, []}, process_info(self(), messages)),
@@ -224,7 +224,7 @@ refusals(Config) -> on_node(Config, fun() ->
     [?assertEqual({error, {badarg, What}}, quorate:with_lock(free, Never, Options))
      || {What, Options} <- [{ttl, #{ttl => 1}}, {wait, #{wait => -1}}, {state, #{state => 1}},
                             {rf, #{rf => 0}}, {holder, #{holder => <<0:8000>>}}, {options, x},
-                            {{unknown_option, timeout}, #{timeout => 1}}]],
+                            {timeout, #{timeout => 0}}, {{unknown_option, lease}, #{lease => 1}}]],
     ?assertEqual({error, {badarg, id}}, quorate:with_lock({a, tuple}, Never)),
     ?assertEqual({error, {badarg, id}}, quorate:with_lock(<<>>, Never)),
     ?assertEqual({error, {badarg, function}}, quorate:with_lock(free, fun lists:map/2))
@@ -235,6 +235,7 @@ a_node_that_stops_releases(Config) -> on_node(Config, fun() ->
     Test = self(),
     spawn_link(fun() -> Test ! {answer, quorate:with_lock(Id, busy(Test), ?LONG)} end),
     Tree = receive {tree, Pids} -> Pids end,
+    ok = quorate_leaving:init(#{stop_timeout => 2000}), % leaves the function no time
     ok = application:stop(quorate),
     ?assertEqual([], alive(Tree)),
     ?assertEqual({error, {lock_lost, shutdown}}, receive {answer, Answer} -> Answer end),

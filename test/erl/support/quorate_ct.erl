@@ -304,12 +304,18 @@ node(#{keeper := Keeper, work := Work, env := Env, cookie := Own} = Context, Nam
 %% Standard error, where also its embedded member writes, goes to NAME.log.
 program_of(Options) ->
     Program = case Options of
+                  #{root := Root, proc := true} -> with_proc(Root) ++ erl_in(Root);
                   #{root := Root} -> erl_in(Root);
                   #{netns := Ns} ->
                       [os:find_executable("ip"), "netns", "exec", Ns, os:find_executable("erl")];
                   _ -> maps:get(prefix, Options, []) ++ [os:find_executable("erl")]
               end,
     #{exec => {"/bin/sh", ["-c", "exec \"$0\" \"$@\" 2>>\"$CT_LOG\"" | Program]}}.
+
+%% A changed root has no /proc. The mount ends with the node.
+with_proc(Root) ->
+    [os:find_executable("unshare"), "--mount", "/bin/sh", "-c",
+     "mount --rbind /proc \"$0/proc\" && exec \"$@\"", Root].
 
 erl_in(Root) ->
     case filelib:is_dir(filename:join(Root, "conda-meta")) of
