@@ -183,7 +183,7 @@ try torn_journal_counts_as_damage 'refused start' store/state/state_wal.c \
 pins='workers=0 members=3 duration_ms=20000 holders=8 fail_writes=900'
 try refused_write_is_not_repaired "$unhealed|gate" node/states/repair/catch_up.c \
     '    watch_refusals(node);' ''
-pins='evicts=0 snapshot_log_size=2048 trailing_entries=1 ids=3 holders=8 long_crash=60'
+pins='evicts=0 snapshot_log_size=2048 trailing_entries=1 ids=24 holders=8 pause_ms=200 workers=0 long_crash=60'
 try deleted_state_stays 'wrong disks' node/states/disk/sweep.c \
     'seen.epoch <= verdict.until ? verdict.until : 0' 0
 pins='evicts=1 fill_disks=10'
