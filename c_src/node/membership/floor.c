@@ -7,7 +7,7 @@
 #include <sysexits.h>
 
 /* Enough to meet the members, and for an election among them. */
-constexpr uint64_t patience_ms = 5000;
+static constexpr uint64_t patience_ms = 5000;
 
 static_assert(COMMAND_VERSION_FLOOR == 9, "the messages name the floor");
 
