@@ -436,10 +436,6 @@ void attach_receive(struct node *node, struct link *link, struct bytes body)
         return;
     }
     provisional_attached(node, link);
-    if (!node_is_at_floor(node)) {
-        refuse(node, link, message.pid, "busy");
-        return;
-    }
     if (mode_is_stopped(&node->machine) &&
         (worker == NULL || worker->lease == 0)) {
         refuse(node, link, message.pid, "stopped");
@@ -449,8 +445,9 @@ void attach_receive(struct node *node, struct link *link, struct bytes body)
         refuse(node, link, message.pid, "recovering");
         return;
     }
-    if (node_awaits_members(node) && !mode_awaits_members(&node->machine)) {
-        refuse(node, link, message.pid, "busy"); /* AWAIT comes first */
+    if (!node_is_at_floor(node) ||
+        (node_awaits_members(node) && !mode_awaits_members(&node->machine))) {
+        refuse(node, link, message.pid, "busy"); /* RAISE and AWAIT are first */
         return;
     }
     if (!postgres_allows_lease(node, worker)) {
