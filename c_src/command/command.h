@@ -192,6 +192,7 @@ enum command_event_type {
                               CLAIM replaces */
     EVENT_LOCKED,          /* sandbox: a lock with a new epoch */
     EVENT_UNLOCKED, /* sandbox: its record sleeps now, or has lost its state */
+    EVENT_TAKEN_OVER, /* the successor of the open takeover has its replicas */
 };
 
 /* An event. It is reported while the command is being applied, so use only the

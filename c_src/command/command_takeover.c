@@ -89,6 +89,7 @@ static int finish(struct apply *apply)
         }
     }
     remember_leaver(apply->machine);
+    apply_emit_cluster(apply, EVENT_TAKEN_OVER, 0);
     takeover_close(takeover);
     return 0;
 }

@@ -40,7 +40,7 @@ struct incoming {
 
 void chunks_init(struct chunks *chunks)
 {
-    *chunks = (struct chunks){0};
+    *chunks = (struct chunks){.out_count_max = CHUNKS_STREAMS_MAX};
     list_init(&chunks->ready);
     list_init(&chunks->sent);
     list_init(&chunks->arriving);
@@ -191,7 +191,7 @@ int chunks_send(struct chunks *chunks, struct inbox *inbox,
                               has_key(&chunks->sent, message->key))) {
         return 0;
     }
-    if (chunks->out_count >= CHUNKS_STREAMS_MAX ||
+    if (chunks->out_count >= chunks->out_count_max ||
         total > CHUNKS_BYTES_MAX - chunks->out_bytes) {
         return ERR_BUSY;
     }

@@ -46,9 +46,10 @@ struct chunks {
     uint64_t arrived_last; /* number of the last incoming stream */
     size_t in_flight;      /* sent, unacknowledged bytes */
     uint32_t out_count;    /* outgoing streams */
-    uint32_t in_count;     /* incoming streams */
-    size_t out_bytes;      /* of all outgoing streams */
-    size_t in_bytes;       /* claimed, of all incoming streams */
+    uint32_t out_count_max;     /* at most CHUNKS_STREAMS_MAX */
+    uint32_t in_count;          /* incoming streams */
+    size_t out_bytes;           /* of all outgoing streams */
+    size_t in_bytes;            /* claimed, of all incoming streams */
     struct chunk_window window; /* limits `in_flight` */
 };
 

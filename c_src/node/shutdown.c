@@ -339,7 +339,9 @@ void shutdown_turn(struct node *node)
          * sandboxes are suspended from then on. */
         if (may_exit && !is_to_wait(node, &remains) &&
             (!ends_writes(node, &remains.dependents) ||
-             workers_have_saved(node, stopping->deadline_ms))) {
+             workers_have_saved(node, stopping->deadline_ms)) &&
+            (stopping->is_orphan ||
+             !gates_delay_exit(node, stopping->deadline_ms))) {
             report(node, &remains);
             stopping->due_ms = node->now_ms + LAST_STEPS_MS;
         }

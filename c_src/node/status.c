@@ -10,6 +10,7 @@
 #include "node/partitions/partitions.h"
 #include "node/postgres/postgres.h"
 #include "node/sandboxes/sandboxes.h"
+#include "node/states/states.h"
 #include "node/workers/workers.h"
 
 enum { RISK_SIZE_MAX = 2048 };
@@ -179,7 +180,7 @@ static void put_has_quorum(struct node *node, const struct api_request *api,
 
 const struct handler status_handlers[] = {
     {.type = API_VERSION, .answer = put_version},
-    {.type = API_STATUS, .answer = put_status},
+    {.type = API_STATUS, .answer = put_status, .at_read = gates_answer_status},
     {.type = API_MEMBERS, .answer = put_members},
     {.type = API_HAS_QUORUM, .answer = put_has_quorum},
     {.type = API_TOKEN, .answer = put_token},

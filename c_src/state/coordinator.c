@@ -484,6 +484,9 @@ int state_receive(struct state_table *table, uint64_t from,
     progress_note_answer(&table->progress, from, answer.ticket, now_ms);
     operation = table_find(table, answer.ticket);
     if (operation == NULL) {
+        effects->is_late_write = answer.kind == STATE_KIND_WRITE_ACK &&
+                                 answer.status == STATE_STATUS_OK;
+        effects->ticket = answer.ticket;
         return 0;
     }
     bit = operation_bit(operation, from);

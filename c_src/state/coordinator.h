@@ -133,6 +133,11 @@ struct state_completion {
     struct blob *blob;          /* holds `value`; NULL: not in a blob */
     /* READ of one replica with STATE_REPLICA_SET_ANY; borrowed like `value`. */
     const struct state_replica *record;
+    const struct state_request *request; /* borrowed like `value` */
+    /* The replicas of `request`, one bit each, that have not confirmed what a
+     * majority has stored. Their late answers have this ticket. */
+    unsigned unconfirmed;
+    uint64_t ticket;
 };
 
 struct state_effects {
@@ -140,7 +145,9 @@ struct state_effects {
     size_t send_count;
     const struct state_completion *completions;
     size_t completion_count;
-    uint64_t answered; /* state_receive(): `user` of the operation; or 0 */
+    uint64_t answered;  /* state_receive(): `user` of the operation; or 0 */
+    bool is_late_write; /* ... a replica has stored what has ended before, */
+    uint64_t ticket;    /* ... under this ticket */
 };
 
 struct state_table;
@@ -169,7 +176,7 @@ void state_follow(struct state_table *table,
 /* Handles an answer from a replica. If `blob` contains the message, a big value
  * is referenced there and not copied; it may be NULL. ERR_MALFORMED: the sender
  * is at fault. ERR_NOMEM: the answer counts as lost. Answers to finished
- * operations are ignored. */
+ * operations change nothing. */
 [[nodiscard]] int state_receive(struct state_table *table, uint64_t from,
                                 struct bytes message, struct blob *blob,
                                 uint64_t now_ms, struct state_effects *effects);

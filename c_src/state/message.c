@@ -379,6 +379,14 @@ bool state_message_lacks_base(struct bytes bytes)
            bytes.data[STATUS_AT] == STATE_STATUS_NO_BASE;
 }
 
+bool state_message_is_failed_write(struct bytes bytes)
+{
+    return bytes.size > STATUS_AT &&
+           bytes.data[KIND_AT] == STATE_KIND_WRITE_ACK &&
+           (bytes.data[STATUS_AT] == STATE_STATUS_NO_SPACE ||
+            bytes.data[STATUS_AT] == STATE_STATUS_IO);
+}
+
 static void patch_u64(struct buf *buf, size_t offset, uint64_t value)
 {
     buf_patch_u32(buf, offset, (uint32_t)(value >> 32));

@@ -140,6 +140,10 @@ bool state_message_is_request(struct bytes bytes);
 /* Returns whether the status in these bytes is NO_BASE; checks nothing else. */
 bool state_message_lacks_base(struct bytes bytes);
 
+/* Returns whether these bytes say that a disk has not taken a write; checks
+ * nothing else. */
+bool state_message_is_failed_write(struct bytes bytes);
+
 /* Replaces the ticket and the stamp, except for its replica set, of the encoded
  * message in `buf`. */
 void state_message_restamp(struct buf *buf, uint64_t ticket,

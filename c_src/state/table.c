@@ -228,7 +228,14 @@ void table_complete(struct state_table *table, struct operation *operation,
             (operation->request.type == STATE_READ &&
              (operation->request.only_version || operation->request.is_repair)),
         .record = &operation->record,
+        .request = &operation->request,
+        .ticket = operation->ticket,
         .has_value = has_value};
+    if (status == 0 && operation->phase == OPERATION_STORE) {
+        completion->unconfirmed =
+            ((1U << operation->request.replica_count) - 1) &
+            ~operation->answered;
+    }
     if (has_value) {
         completion->value = operation->blob != NULL
                                 ? operation->value

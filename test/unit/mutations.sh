@@ -189,9 +189,9 @@ try entries_without_a_directory c_src/node/states/entries/entry_calls.c \
 try copy_without_a_directory c_src/node/states/standby/transfer.c \
     's/else if (node->is_dir_missing)/else if (false)/' \
     node/states/transfer_test a_member_without_its_directory_completes_no_copy
-try returned_disk_stays_behind c_src/node/states/repair/catch_up.c \
-    's/if (up->had_failed_disk && /if (false \&\& /' \
-    node/states/transfer_test a_member_catches_up_when_its_directory_returns
+try returned_disk_stays_behind c_src/node/states/replicator/unconfirmed.c \
+    '/^    if (!takes_ids(node, peer)) {/{n;d}' \
+    node/states/lags_test a_member_catches_up_when_its_directory_returns
 
 try own_late_move_overwrites c_src/node/states/replicator/replica.c \
     's/is_outdated_move(node, &request)/(from != node->self->id \&\& &)/' \
@@ -229,8 +229,24 @@ try removal_counts_a_lost_replica c_src/node/membership/replicas.c \
 try refused_write_back_never_counts c_src/state/coordinator.c \
     's/(has_written_back(operation, answer))/(false \&\& &)/' \
     state/coordinator_test a_refused_write_back_counts_where_it_is_stored
-try no_second_pass c_src/node/states/repair/catch_up.c '/up->again_ms = up->settled_ms;/d' \
-    node/states/transfer_test a_write_that_ends_after_the_pass_is_caught_up
+try write_is_forgotten_at_the_majority c_src/node/states/replicator/coordinator.c \
+    '/unconfirmed_add(node, done);/d' \
+    node/states/lags_test a_dropped_write_is_repaired_without_a_pass
+try missing_answer_never_counts c_src/node/states/replicator/unconfirmed.c \
+    's/if (write->missing\[i\] != 0) {/if (false) {/' \
+    node/states/lags_test a_write_that_ends_after_the_pass_is_caught_up
+try late_answer_is_ignored c_src/node/states/replicator/coordinator.c \
+    '/unconfirmed_answered(node/d' node/states/lags_test a_late_answer_confirms_a_write
+try lost_coordinator_is_trusted c_src/node/states/repair/lags.c '/unconfirmed_doubt_all(node);/d' \
+    node/states/lags_test a_pass_covers_what_a_lost_coordinator_knew
+try status_asks_nobody c_src/node/status.c 's/, .at_read = gates_answer_status//' \
+    node/states/lags_test the_status_waits_for_a_dropped_write
+try silence_is_an_answer c_src/node/states/repair/gates.c 's/is_answered ? LAG_ANSWERED : LAG_UNANSWERED/LAG_ANSWERED/' \
+    node/states/lags_test the_status_waits_for_a_dropped_write
+try leaver_leaves_a_stale_replica c_src/node/shutdown.c 's/stopping->is_orphan ||$/true ||/' \
+    node/states/lags_test a_leaver_waits_for_the_repair
+try old_coordinator_is_trusted c_src/node/states/messages.c 's/!lags_are_tracked_by(node, coordinator)/false \&\& &/' \
+    node/states/lags_test a_refused_write_of_0_13_makes_a_pass_due
 try final_seal_shares_an_epoch c_src/node/backups/export.c 's/sandbox->epoch + 1/0/' \
     node/locks/sealing_test a_final_backup_fences_a_lock_of_its_own_entry
 try creation_precedes_the_beginning c_src/node/calls/routes.c 's/parts_delay_creations(node)/false/' \

@@ -59,7 +59,8 @@ static const char *missing_replicas(struct bytes status)
         term_get_u64(status, "states")) {
         return NULL;
     }
-    return "some states lack replicas; `quorate replicas` shows how many";
+    return "some states lack replicas, or a member has not confirmed its "
+           "writes; see `quorate replicas` and `quorate health`";
 }
 
 const char *wait_missing_in(struct bytes status, enum options_wait wait)

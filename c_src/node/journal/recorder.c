@@ -281,6 +281,7 @@ static void recorder_event(struct node *node, const struct command_event *event)
     case EVENT_ERASED:
     case EVENT_SPECIFIED:
     case EVENT_UNLOCKED:
+    case EVENT_TAKEN_OVER:
         return;
     }
     add_sandbox(node, event, &record);

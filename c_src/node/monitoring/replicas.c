@@ -110,6 +110,9 @@ void check_replicas_stale(const struct node *node, struct findings *findings)
         const struct member *member = members_at(&node->members, i);
         struct states_lag lag = states_lag(node, member);
 
+        if (lag.count == UINT64_MAX) {
+            lag.count = registry_states_at(&node->machine.registry, member->id);
+        }
         if (lag.has_stale && lag.count > 0) {
             findings_add(findings, member->name,
                          "left to check or repair: %llu",

@@ -11,6 +11,27 @@
 #include "node/states/standby/standby.h"
 #include "state/message.h"
 
+/* A coordinator of 0.13 forgets a write once a majority has it. So only this
+ * member knows that it has dropped or refused that write. */
+static void note_missed(struct node *node, uint64_t coordinator)
+{
+    if (!lags_are_tracked_by(node, coordinator)) {
+        catch_up_again(node);
+    }
+}
+
+/* Returns whether replica_refuses() may have dropped a write only because this
+ * member's log lacks the load of its sandbox. */
+static bool is_early_write(const struct node *node, struct bytes head,
+                           struct bytes value)
+{
+    struct state_message request;
+
+    return state_message_decode_pieces(head, value, &request) == 0 &&
+           request.kind == STATE_KIND_WRITE &&
+           evicted_may_have(&node->machine.registry, request.id);
+}
+
 /* `shared` is the blob that contains the message, or NULL. With a blob, a
  * request is split into head and value, so that the store doesn't copy the
  * value. */
@@ -31,9 +52,15 @@ static int receive_replica(struct node *node, struct link *link,
             bytes_of(message.data + head_size, message.size - head_size);
 
         if (replica_refuses(node, link->member->id, head, value)) {
+            if (is_early_write(node, head, value)) {
+                note_missed(node, link->member->id);
+            }
             return 0;
         }
         rv = replica_submit(node, link->member->id, head, value, shared);
+        if (rv == ERR_BUSY || rv == ERR_NOMEM) {
+            note_missed(node, link->member->id);
+        }
     } else {
         rv = coordinator_receive(node, link->member->id, message, shared);
     }
@@ -97,6 +124,9 @@ static void take_answer(struct node *node, uint64_t to, struct buf *message)
 
         ensure(rv == 0 || rv == ERR_NOMEM);
     } else {
+        if (state_message_is_failed_write(send.message)) {
+            note_missed(node, to);
+        }
         states_to_member(node, &send);
     }
     blob_release(send.blob);
@@ -128,6 +158,7 @@ void states_turn(struct node *node)
     store_watch(node);
     coordinator_turn(node);
     catch_up_turn(node);
+    lags_turn(node);
     transfer_turn(node);
     entry_rounds_turn(node);
 }

@@ -61,6 +61,7 @@ int states_open(struct node *node, bool is_begun, struct buf *error)
     }
     if (rv == 0) {
         state_follow(node->states->table, states_find_replica_set, node);
+        lags_member_up(node, node->self);
         set_aside_open(node);
         rv = readiness_open(node, is_begun, error);
     }

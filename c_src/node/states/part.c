@@ -9,12 +9,14 @@
 static void open_states(struct node *node)
 {
     coordinator_open(node);
+    unconfirmed_open(node);
     catch_up_open(node);
     appends_open(node);
     deletion_open(node);
     sweep_open(node);
     transfer_open(node);
     holder_init(node);
+    list_init(&node->states->lags.waiting);
     list_init(&node->states->folds);
     list_init(&node->states->db_reads);
     list_init(&node->states->waiting_applied);
@@ -34,7 +36,9 @@ static void close_states(struct node *node)
     held_work_close(node);
     survivors_forget(node);
     coordinator_close(node);
+    gates_close(node);
     catch_up_close(node);
+    unconfirmed_close(node);
     appends_close(node);
     deletion_close(node);
     sweep_close(node);
@@ -77,7 +81,9 @@ static void tick(struct node *node)
     evicted_sweep_tick(node);
     recovered_sweep_tick(node);
     held_work_tick(node);
+    unconfirmed_tick(node);
     catch_up_tick(node);
+    lags_tick(node);
     readiness_tick(node);
     set_aside_tick(node);
     appends_tick(node);
@@ -105,12 +111,19 @@ static void on_member_up(struct node *node, struct member *member)
     set_aside_tell(node, links_member(node, member->id));
 }
 
+static void on_member_down(struct node *node, struct member *member)
+{
+    lags_member_down(node, member);
+    holder_member_down(node, member);
+}
+
 /* A snapshot has replaced log entries that this member never applied, so it may
- * have missed writes and deletions. */
+ * have missed writes, deletions and takeovers. */
 static void on_restored(struct node *node)
 {
     catch_up_again(node);
     sizes_walk_again(node);
+    unconfirmed_doubt_all(node);
     if (node->is_ready) {
         node->states->holder.cleanup.is_due = true;
     }
@@ -131,6 +144,13 @@ static void on_event(struct node *node, const struct command_event *event)
         catch_up_loaded(node, event->key);
     } else if (event->type == EVENT_EVICTED) {
         catch_up_evicted(node, event->evicted->id);
+    } else if (event->type == EVENT_TAKEN_OVER) {
+        /* The successor lacks what the leaver has missed. */
+        unconfirmed_doubt(node,
+                          unconfirmed_peer(node, node->machine.takeover.to));
+    } else if (event->type == EVENT_SOURCE_ADMITTED) {
+        /* Its states were written before a check could find them. */
+        catch_up_again(node);
     }
 }
 
@@ -140,6 +160,7 @@ static const struct member_message messages[] = {
     {.kind = "damaged", .is_binary = true, .receive = damaged_receive},
     {.kind = "full", .is_binary = true, .receive = full_receive},
     {.kind = "lag", .is_binary = true, .receive = lags_receive},
+    {.kind = "missed", .is_binary = true, .receive = lags_receive_batch},
     {.kind = "set_aside",
      .is_first = true,
      .is_binary = true,
@@ -161,7 +182,7 @@ const struct part states_part = {
     .close = close_states,
     .tick = tick,
     .member_up = on_member_up,
-    .member_down = holder_member_down,
+    .member_down = on_member_down,
     .entry_store = &entry_jobs_ops,
     .state_restored = on_restored,
     .members_changed = on_members_changed,

@@ -166,6 +166,21 @@ bool readiness_is_covered_spare(const struct node *node)
            awaited_by_spare(node) == AWAITS_NOTHING;
 }
 
+/* A move ends at a majority, like a write. Only the member that has carried it
+ * out knows whether this member has got its copy. */
+static bool is_confirmed(const struct node *node)
+{
+    return !replica_sets_are_on_members(node) ||
+           (node->states->question != 0 &&
+            gates_are_answered(node, node->states->question));
+}
+
+static bool has_own_replicas(const struct node *node)
+{
+    return count_incomplete(node, node->self->id) == 0 &&
+           catch_up_has_passed(node);
+}
+
 /* The cluster forgets an outdated member once it has no vote and no replica. */
 static bool is_predecessor_replaced(const struct node *node)
 {
@@ -198,10 +213,8 @@ static enum awaited find_awaited(const struct node *node)
          ROLE_VOTER) == 0) {
         return awaited_by_standby(node);
     }
-    return count_incomplete(node, node->self->id) == 0 &&
-                   catch_up_has_passed(node)
-               ? AWAITS_NOTHING
-               : AWAITS_OWN_REPLICAS;
+    return has_own_replicas(node) && is_confirmed(node) ? AWAITS_NOTHING
+                                                        : AWAITS_OWN_REPLICAS;
 }
 
 /* Ends the wait permanently. */
@@ -278,13 +291,20 @@ bool states_are_ready(const struct node *node, struct buf *why)
 
 void readiness_tick(struct node *node)
 {
+    enum awaited awaited;
+
     if (node->is_ready && membership_has_standbys(node)) {
         membership_set_flags(node, MEMBER_COVERED | MEMBER_UNCOVERED,
                              awaited_by_cluster(node) == AWAITS_NOTHING
                                  ? MEMBER_COVERED
                                  : MEMBER_UNCOVERED);
     }
-    if (find_awaited(node) == AWAITS_NOTHING) {
+    awaited = find_awaited(node);
+    if (awaited == AWAITS_NOTHING) {
         pass(node);
+    } else if (awaited != AWAITS_OWN_REPLICAS || !has_own_replicas(node)) {
+        node->states->question = 0;
+    } else if (node->states->question == 0) {
+        node->states->question = lags_ask(node);
     }
 }

@@ -494,6 +494,7 @@ void orders_event(struct node *node, const struct command_event *event)
     case EVENT_SPECIFIED:
     case EVENT_LOCKED:
     case EVENT_UNLOCKED:
+    case EVENT_TAKEN_OVER:
     case EVENT_LOADED:
     case EVENT_BURIED:
     case EVENT_IMPORTED:

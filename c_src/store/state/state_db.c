@@ -39,6 +39,7 @@ struct state_db {
     state_db_change_cb *changed; /* config */
     void *ready_arg;             /* config */
     bool is_batched;             /* config */
+    size_t item_count_max;       /* config */
     atomic_bool has_new;         /* requests, since state_db_release() */
     pthread_t thread;            /* the writer */
     pthread_mutex_t lock;        /* guards the next eight */
@@ -81,11 +82,6 @@ static void note_refusals(struct state_db *db, size_t begin, size_t end)
             continue;
         }
         item->is_refused = answer.status != STATE_STATUS_OK;
-        if (answer.status == STATE_STATUS_NO_SPACE ||
-            answer.status == STATE_STATUS_IO) {
-            atomic_fetch_add_explicit(&db->writer.figures.refused, 1,
-                                      memory_order_relaxed);
-        }
         if (!item->wants_room) {
             continue;
         }
@@ -290,6 +286,9 @@ int state_db_open(const struct state_db_config *config, struct buf *error,
     db->ready = config->ready;
     db->changed = config->changed;
     db->is_batched = config->is_batched;
+    db->item_count_max = config->queue_count_max != 0
+                             ? config->queue_count_max
+                             : STATE_DB_QUEUE_COUNT_MAX;
     db->ready_arg = config->ready_arg;
     list_init(&db->queue);
     list_init(&db->answers);
@@ -394,7 +393,7 @@ static int enqueue(struct state_db *db, struct state_item *item)
     int rv = 0;
 
     (void)pthread_mutex_lock(&db->lock);
-    if (db->item_count >= STATE_DB_QUEUE_COUNT_MAX ||
+    if (db->item_count >= db->item_count_max ||
         db->item_bytes + item->size > STATE_DB_QUEUE_BYTES_MAX) {
         rv = ERR_BUSY;
     } else {

@@ -41,7 +41,8 @@ struct state_db_config {
     bool is_batched;   /* the caller calls state_db_release(); else each request
                           does */
     bool never_paces;  /* see pacing.h */
-    size_t changes_max; /* see state_writer.h */
+    size_t changes_max;     /* see state_writer.h */
+    size_t queue_count_max; /* 0: STATE_DB_QUEUE_COUNT_MAX */
     state_db_ready_cb *ready;
     state_db_change_cb *changed; /* may be NULL */
     void *ready_arg;             /* for both */
@@ -147,7 +148,6 @@ struct state_db_figures {
     _Atomic uint64_t committed; /* those that other threads can see */
     _Atomic uint64_t deletions; /* those that are on disk, or were refused */
     _Atomic uint64_t refused_deletions;
-    _Atomic uint64_t refused; /* writes that the disk did not take */
     _Atomic uint64_t no_room; /* values refused, as there was no capacity */
     _Atomic uint64_t no_room_in_a_row; /* ... since the last stored value */
     _Atomic uint64_t used_size;        /* bytes that hold states */

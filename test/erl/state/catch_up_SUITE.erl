@@ -10,7 +10,8 @@ suite() ->
     [{timetrap, {seconds, 240}}].
 
 all() ->
-    [a_returning_member_catches_up, the_surviving_copy_is_accepted, two_recoveries_of_one_copy].
+    [a_returning_member_catches_up, a_burst_reaches_every_disk, the_surviving_copy_is_accepted,
+     two_recoveries_of_one_copy].
 
 init_per_suite(Config) ->
     [{context, quorate_ct:start(catch_up)} | Config].
@@ -44,6 +45,24 @@ a_returning_member_catches_up(Config) ->
     %% Once for each pass, and a link that comes up late begins another pass.
     ?assertNotEqual(nomatch, binary:match(quorate_ct:log_of(Context, Away),
                                           <<"event=replicas_caught_up repaired=">>)).
+
+%% A link takes 64 large messages at a time, so most writes to a paused member are dropped, and no
+%% link breaks. Nothing but the gate lies between the last write and the end of the other members.
+a_burst_reaches_every_disk(Config) ->
+    Context = ?config(context, Config),
+    Client = ?config(client, Config),
+    Members = start(["d1", "d2", "d3"], Config),
+    {Leader, [Paused, Other]} = quorate_ct:leader(Client, Members),
+    ok = ct_bursts:write(Client, Leader, 1, 10),
+    ok = ct_bursts:await_gate(Context, Leader),
+    [Name, _] = string:split(atom_to_list(maps:get(node, Paused)), "@"),
+    OsPid = quorate_ct:os_pid(Context, Name),
+    ok = quorate_ct:signal(OsPid, "STOP"),
+    ok = ct_bursts:write(Client, Leader, 2, 102400),
+    ok = quorate_ct:signal(OsPid, "CONT"),
+    ok = ct_bursts:await_gate(Context, Other),
+    [ok = quorate_ct:kill_member(Context, M) || M <- [Leader, Other]],
+    ?assertEqual([2], ct_bursts:stored(Client, Paused)).
 
 %% Two of five members are lost. Some states had two of their three replicas there.
 the_surviving_copy_is_accepted(Config) ->

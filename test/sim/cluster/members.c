@@ -6,6 +6,7 @@
 #include "cluster/descriptor.h"
 #include "node/internal.h"
 #include "node/membership/membership.h"
+#include "node/states/shared/data.h"
 #include "sim/cluster/oracle/oracle.h"
 #include "sim/cluster/system/system.h"
 
@@ -158,6 +159,9 @@ static void start(struct host *host)
         return;
     }
     buf_close(&error);
+    if (world.shape.unconfirmed != 0) {
+        host->node->states->unconfirmed.count_max = world.shape.unconfirmed;
+    }
     host->member_id = host->node->self->id;
     host->is_initial = membership_descriptor(host->node)->voter_count > 0;
     oracle_started(host);

@@ -155,8 +155,8 @@ try replay_deletes_a_taken_over_state "$unhealed|$lost|gate" \
     node/states/repair/catch_up.c 'own->replica_set > wanted.replica_set' false
 try promise_blocks_a_repair "$unhealed" node/states/repair/catch_up.c \
     'refuses_repair(done->record, check->wanted)' false
-try lag_told_before_the_log 'gate passes too early' node/states/repair/catch_up.c \
-    $'if (node->is_ready) {\n        lags_tell(node);' 'if (true) { lags_tell(node);'
+try lag_told_before_the_log 'gate passes' node/states/repair/lags.c \
+    'if (node->is_ready) {' 'if (true) {'
 try removal_misses_an_ended_link 'signal|assert' node/membership/directory.c \
     'own = links_pointing_to(node, member)' 'own = links_find(node, member->name)' \
     node/membership/directory.c 'ensure(links_pointing_to(node, member) == NULL);' ''
@@ -181,8 +181,34 @@ pins='padding=6000 power_cut=30'
 try torn_journal_counts_as_damage 'refused start' store/state/state_wal.c \
     '!state_log_end_covers(journal->in_table,' 'true || !state_log_end_covers(journal->in_table,'
 pins='workers=0 members=3 duration_ms=20000 holders=8 fail_writes=900'
-try refused_write_is_not_repaired "$unhealed|gate" node/states/repair/catch_up.c \
-    '    watch_refusals(node);' ''
+try refused_write_is_not_repaired "$unhealed|gate" state/coordinator.c \
+    $' &&\n                                 answer.status == STATE_STATUS_OK;' ';' \
+    state/table.c '~operation->answered;' '~(operation->answered | operation->failed);'
+pins='workers=0 members=3 duration_ms=20000 holders=8 rf=0 padding=100000 streams=1'
+# As in 0.13, only a refusal is noticed, and not a write that a full link or queue has dropped.
+try dropped_write_counts_as_stored "$unhealed|gate" node/states/shared/send.c \
+    'node->counters.dropped_messages++;' '
+        struct state_message write;
+        if (state_message_decode_pieces(send->message, send->value, &write) == 0) {
+            dropped[write.ticket % 64] = (struct drop){write.ticket, send->to};
+        }' \
+    node/states/shared/send.c 'enum { BINARY_HEAD_SIZE' \
+    'struct drop { uint64_t ticket, to; } dropped[64]; enum { BINARY_HEAD_SIZE' \
+    node/states/replicator/coordinator.c 'unconfirmed_add(node, done);' '
+        extern struct drop { uint64_t ticket, to; } dropped[64];
+        unconfirmed_add(node, done);
+        if (dropped[done->ticket % 64].ticket == done->ticket) {
+            unconfirmed_answered(node, dropped[done->ticket % 64].to, done->ticket);
+        }'
+pins='workers=0 members=3 duration_ms=20000 holders=8 rf=0 store_queue=4 unconfirmed=1 slow_disks=100'
+try overflow_is_forgotten "$unhealed|gate" node/states/replicator/unconfirmed.c \
+    $'unconfirmed_doubt(node, peer);\n        missed->has_overflowed = true;' ''
+pins=${pins/unconfirmed=1/unconfirmed=0}
+try answer_does_not_wait 'gate passes' node/states/repair/lags.c \
+    'first_order = unconfirmed_first_order(node);' 'first_order = UINT64_MAX;'
+pins+=' evicts=1'
+try evicted_id_is_forgotten "$unhealed|gate" node/states/repair/catch_up.c \
+    'leave_to_rounds(node, key);' ''
 pins='evicts=0 snapshot_log_size=2048 trailing_entries=1 ids=24 holders=8 pause_ms=200 workers=0 long_crash=60'
 try deleted_state_stays 'wrong disks' node/states/disk/sweep.c \
     'seen.epoch <= verdict.until ? verdict.until : 0' 0

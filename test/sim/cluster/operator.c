@@ -6,10 +6,9 @@
  *
  * The operator acts by calls and signals. It looks into a member only to learn
  * the membership, and to keep its own faults within a minority. */
-#include "etf/term.h"
 #include "node/consensus/consensus.h"
 #include "node/membership/internal.h"
-#include "sim/cluster/world.h"
+#include "sim/cluster/oracle/oracle.h"
 
 enum { PATIENCE_MS = 6000, PAUSE_MS = 200, GATE_MS = 12000, TEXT_SIZE = 128 };
 
@@ -21,10 +20,11 @@ static struct host *assigned_host;
 
 void operator_begin(void)
 {
-    static const struct behavior behavior = {.step = NULL};
+    static const struct behavior behavior = {.step = gate_step};
 
     callers_start_node(&world.hosts[OPERATOR], &behavior);
     caller_init(&own, &world.hosts[OPERATOR]);
+    gate_begin();
 }
 
 struct caller *operator_caller(void)
@@ -58,21 +58,13 @@ void operator_pause(const char *what)
 
 /* --- What the operator knows ---------------------------------------------- */
 
-/* The conditions are those of cli/commands/wait.c. */
 static bool are_replicas_complete(void)
 {
-    const struct bytes status =
-        buf_bytes(&operator_ask(NULL, "quorate:status",
-                                "[#{consistency => linearizable}]")
-                       ->answer);
-
-    return term_get_bool(status, "quorum") &&
-           term_is(term_get(status, "consistency"), "linearizable") &&
-           term_get_u64(status, "applied_index") >=
-               term_get_u64(status, "commit_index") &&
-           term_get_u64(status, "failed_disks") == 0 &&
-           term_get_u64(status, "states_complete") >=
-               term_get_u64(status, "states");
+    gate_ask(&own);
+    while (own.is_waiting) {
+        world_tick();
+    }
+    return gate_has_passed(&own);
 }
 
 /* Returns NULL while the membership is unknown or changing. */

@@ -57,6 +57,11 @@
     X(HANDOVER_FAULTS, "faults in a handover")                     \
     X(REPLAYED_MOVES, "restarts after a move away and a takeover") \
     X(GATES, "disks read at a gate")                               \
+    X(QUESTIONS, "disks read after a gate's question")             \
+    X(FULL_STREAMS, "large messages dropped")                      \
+    X(FULL_QUEUES, "requests refused by the queue of a store")     \
+    X(FULL_LINKS, "links cut for unread output")                   \
+    X(FULL_TABLES, "overflows of missed ids")                      \
     X(LEAVERS, "leavers checked")                                  \
     X(MACHINES, "machines compared")                               \
     X(MAJORITIES, "ids served by a bare majority")

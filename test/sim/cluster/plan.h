@@ -34,8 +34,8 @@
     X(latency_ms, "1 2 4 8 16")                                               \
     X(disk_ms, "1 2 2 6")                                                     \
     X(ids, "3 12 24 24")                                                      \
-    X(rf, "0 0 0 0 0 5 5 2 1")         /* 0: the default */                   \
-    X(padding, "0 0 0 600 6000 70000") /* bytes, of some states */            \
+    X(rf, "0 0 0 0 0 5 5 2 1")                /* 0: the default */            \
+    X(padding, "0 0 0 600 6000 70000 100000") /* bytes, of some states */     \
     X(workers, "0 0 2 3 3 4")                                                 \
     X(sandboxes, "7 7 12")                                                    \
     X(is_embedded, "0 1") /* each worker beside a member */                   \
@@ -44,6 +44,11 @@
     X(deploys, "0 0 1 2") /* 2: each release has a new schema */              \
     X(seal_window,                                                            \
       "0 0 0 1 2") /* seals at a time; 0: as the product decides */           \
+    /* The next four shrink a limit of each member, unless they are 0. */     \
+    X(streams, "0 1")              /* large messages on a link */             \
+    X(store_queue, "0 0 0 4 16")   /* requests */                             \
+    X(link_output, "0 0 0 0 4000") /* bytes that a member doesn't read */     \
+    X(unconfirmed, "0 0 1 4")      /* writes, and missed ids of each peer */  \
     X(quarantines, "0 0 1")                                                   \
     X(upgrades, "0 0 0 1") /* from the previous cluster version */            \
     X(holders, "1 2 3 4 8")                                                   \

@@ -52,6 +52,7 @@ static const char *const event_names[] = {
     [EVENT_MERGE_PHASE] = "going",
     [EVENT_LOCKED] = "locked",
     [EVENT_UNLOCKED] = "unlocked",
+    [EVENT_TAKEN_OVER] = "taken_over",
 };
 
 /* "claimed s1 by a": the bytes that are named are read, so that a use after

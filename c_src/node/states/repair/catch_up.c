@@ -1,19 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Brings this member's replicas up to date. A write is done once a majority has
- * it, and is never sent again to a replica that was away. So after its start,
- * after a lost link or a refused write, and once a day, a member checks its
- * states in a pass:
+ * it, and is never sent again to a replica that has missed it. Its coordinator
+ * has that replica check the state instead (lags.c):
  *
  *   MAJORITY ──> OWN ──older──> REPAIR ──> VERIFY
  *
  * These steps read a majority's version and this member's, write the newest
- * state back, and read this member's version again. After possibly missed
- * writes (`is_due`), unchecked states count as lacking this replica. That
- * count, the lag, is sent to the other members (lags.c).
+ * state back, and read this member's version again.
  *
- * A write or a move that this member has missed may reach its majority only
- * after the pass has checked that state. So the states of a pass's first
- * seconds are checked again. Operations that last longer are sent again. */
+ * If nobody knows which writes it has missed (`is_due`), a member checks all
+ * its states in a pass, and the unchecked states count as lacking this replica.
+ * That count is its lag. A pass also follows a failed check, and runs daily. */
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
@@ -36,7 +33,9 @@ enum {
     PAUSE_MS = 1000, /* after a pass with failures; doubles, as the timeout */
     DOUBLINGS_MAX = 6,
     DAY_MS = 24 * 60 * 60 * 1000,
-    UNDER_WAY_MS = 6000, /* more than the longest pause before a repetition */
+    /* A member of 0.13 doesn't track a write that reaches its majority only
+     * after a pass has checked that state. So the pass is repeated. */
+    UNTRACKED_MS = 6000,
 };
 
 enum step { STEP_MAJORITY, STEP_OWN, STEP_REPAIR, STEP_VERIFY };
@@ -45,7 +44,8 @@ struct check {
     struct states_task task;
     struct list link; /* in one of the lists of struct catch_up */
     enum step step;
-    bool is_loaded;            /* handed over by the rounds of evicted states */
+    uint32_t *counter;         /* of the checks with the same cause */
+    uint64_t until_ms;         /* the end of its wait for a move; 0: none */
     uint64_t created_epoch;    /* of the sandbox */
     struct state_stamp wanted; /* the version that this replica needs */
     struct bytes key;          /* after this structure */
@@ -56,6 +56,12 @@ static bool may_be_stale(const struct node *node, const uint64_t *replicas,
                          size_t count)
 {
     return u64_is_among(node->self->id, replicas, count) && count > 2;
+}
+
+static bool moves_here(const struct node *node, const struct replica_set *set)
+{
+    return set->next != NULL &&
+           may_be_stale(node, set->next->replicas, set->next->count);
 }
 
 static uint64_t count_stored(const struct node *node)
@@ -74,15 +80,50 @@ static uint64_t count_stored(const struct node *node)
 
 /* --- One state ------------------------------------------------------------ */
 
-static void finish(struct catch_up *up, struct check *check, bool is_current)
+static void note_failure(struct node *node)
 {
+    struct catch_up *up = &node->states->catch_up;
+
+    up->failed++;
+    up->again_ms = u64_min(
+        up->again_ms, node->now_ms + ((uint64_t)PAUSE_MS << up->doublings));
+}
+
+static void finish(struct node *node, struct check *check, bool is_current)
+{
+    struct catch_up *up = &node->states->catch_up;
+
     ensure(up->check_count > 0);
-    up->current += is_current;
-    up->failed += !is_current;
-    up->loaded_count -= check->is_loaded;
+    ensure(*check->counter > 0);
+    if (!is_current) {
+        note_failure(node);
+    } else if (check->counter == &up->pass_count) {
+        up->current++;
+    }
     up->check_count--;
+    if (--*check->counter == 0) {
+        lags_wake(node);
+    }
     list_remove(&check->link);
     mem_free(check);
+}
+
+static void leave_to_rounds(struct node *node, struct bytes key)
+{
+    if (evicted_may_have(&node->machine.registry, key)) {
+        entry_rounds_again(node);
+    }
+}
+
+/* The state was removed or evicted, or has moved away. */
+static void finish_absent(struct node *node, struct check *check)
+{
+    const struct catch_up *up = &node->states->catch_up;
+
+    if (!up->is_routine || check->counter != &up->pass_count) {
+        leave_to_rounds(node, check->key);
+    }
+    finish(node, check, true);
 }
 
 static void note_repair(struct catch_up *up, size_t size)
@@ -119,20 +160,24 @@ static void answered(struct node *node, struct states_task *task,
     ensure(check->step != STEP_REPAIR || up->repairing > 0);
     up->asking--;
     up->repairing -= check->step == STEP_REPAIR;
+    if (done->rv == ERR_NOT_FOUND) {
+        finish_absent(node, check);
+        return;
+    }
     if (done->rv != 0) {
-        finish(up, check, done->rv == ERR_NOT_FOUND);
+        finish(node, check, false);
         return;
     }
     if (is_own && state_stamp_compare(found, check->wanted) >= 0) {
         up->repaired += check->step == STEP_VERIFY;
-        finish(up, check, true);
+        finish(node, check, true);
         return;
     }
     if (check->step == STEP_VERIFY) {
         if (refuses_repair(done->record, check->wanted)) {
             (void)damaged_tell(node, check->key);
         }
-        finish(up, check, false);
+        finish(node, check, false);
         return;
     }
     if (check->step == STEP_REPAIR) {
@@ -143,6 +188,28 @@ static void answered(struct node *node, struct states_task *task,
     check->step++;
     list_remove(&check->link);
     list_append(is_own ? &up->stale : &up->ready, &check->link);
+}
+
+/* This member may have missed the copy of a move whose end is not in its log
+ * yet. Only then can the copy be checked. */
+static bool awaits_move(struct node *node, struct check *check)
+{
+    struct replica_set set;
+
+    if (!registry_find_replica_set(&node->machine.registry, check->key, &set) ||
+        !moves_here(node, &set)) {
+        return false;
+    }
+    if (check->until_ms == 0) {
+        check->until_ms = node->now_ms + TIMEOUT_MS;
+    }
+    if (node->now_ms < check->until_ms) {
+        check->step = STEP_MAJORITY;
+        list_append(&node->states->catch_up.moving, &check->link);
+    } else {
+        finish(node, check, false);
+    }
+    return true;
 }
 
 static void ask(struct node *node, struct check *check)
@@ -161,18 +228,16 @@ static void ask(struct node *node, struct check *check)
 
     ensure(up->asking < ASKING_MAX);
     ensure(list_is_empty(&check->link));
+    if (awaits_move(node, check)) {
+        return;
+    }
     if (!states_find_replica_set(node, &read) ||
         !may_be_stale(node, read.replicas, read.replica_count)) {
-        /* It was removed or evicted, or has moved away. */
-        if ((!up->is_routine || check->is_loaded) &&
-            evicted_may_have(&node->machine.registry, check->key)) {
-            entry_rounds_again(node);
-        }
-        finish(up, check, true);
+        finish_absent(node, check);
         return;
     }
     if (!replica_sets_has_majority(node, read.replicas, read.replica_count)) {
-        finish(up, check, false);
+        finish(node, check, false);
         return;
     }
     if (check->step == STEP_OWN || check->step == STEP_VERIFY) {
@@ -181,7 +246,7 @@ static void ask(struct node *node, struct check *check)
         read.replica_count = 1;
     }
     if (states_start(node, &read) != 0) {
-        finish(up, check, false);
+        finish(node, check, false);
         return;
     }
     list_append(&up->asked, &check->link);
@@ -209,18 +274,18 @@ void catch_up_turn(struct node *node)
 /* --- A pass over all states ----------------------------------------------- */
 
 static void add(struct node *node, struct bytes key,
-                struct replica_set replica_set, bool is_loaded)
+                struct replica_set replica_set, uint32_t *counter)
 {
     struct catch_up *up = &node->states->catch_up;
     struct check *check;
 
-    ensure(up->is_passing);
-    if (!may_be_stale(node, replica_set.replicas, replica_set.count)) {
+    if (!may_be_stale(node, replica_set.replicas, replica_set.count) &&
+        !moves_here(node, &replica_set)) {
         return;
     }
     check = mem_alloc(sizeof(*check) + key.size);
     if (check == NULL) {
-        up->failed++;
+        note_failure(node);
         return;
     }
     memcpy(check + 1, key.data, key.size);
@@ -229,8 +294,8 @@ static void add(struct node *node, struct bytes key,
     check->task.done = answered;
     list_init(&check->link);
     list_append(&up->ready, &check->link);
-    check->is_loaded = is_loaded;
-    up->loaded_count += is_loaded;
+    check->counter = counter;
+    ++*counter;
     up->check_count++;
 }
 
@@ -241,56 +306,58 @@ static bool add_more(struct node *node)
     const struct registry *registry = &node->machine.registry;
     struct catch_up *up = &node->states->catch_up;
 
-    if (up->check_count > CHECKS_MAX / 2 || states_are_taken_over(node)) {
+    if (!up->has_log || up->pass_count > CHECKS_MAX / 2 ||
+        states_are_taken_over(node)) {
         return false;
     }
     for (uint32_t i = 0; !up->has_sandboxes; i++) {
         const struct sandbox *sandbox;
 
-        if (i == EXAMINED_MAX || up->check_count >= CHECKS_MAX) {
+        if (i == EXAMINED_MAX || up->pass_count >= CHECKS_MAX) {
             return false;
         }
         sandbox =
             records_after(registry, RECORDS_ALL, id_buf_bytes(&up->after));
-        up->has_sandboxes =
-            sandbox == NULL ||
-            (up->is_second && up->early.size > 0 &&
-             bytes_compare(sandbox->id, id_buf_bytes(&up->early)) > 0);
+        up->has_sandboxes = sandbox == NULL;
         if (!up->has_sandboxes) {
             id_buf_set(&up->after, sandbox->id);
-            add(node, sandbox->id, registry_replica_set_of(sandbox), false);
+            add(node, sandbox->id, registry_replica_set_of(sandbox),
+                &up->pass_count);
         }
     }
     LIST_FOREACH (link, &registry->copies) {
         const struct copy *copy = LIST_ENTRY(link, struct copy, link);
 
-        if (up->check_count >= CHECKS_MAX) {
+        if (up->pass_count >= CHECKS_MAX) {
             return false;
         }
         if (copy->number > up->copy) {
             up->copy = copy->number;
             add(node, registry_key_of_copy(copy),
-                registry_replica_set_of_copy(copy), false);
+                registry_replica_set_of_copy(copy), &up->pass_count);
         }
     }
     return true;
 }
 
+static void log_read(struct node *node, struct consensus_read *read, int rv)
+{
+    (void)read;
+    node->states->catch_up.has_log = rv == 0;
+}
+
+/* A pass first reads the log, which may lack a sandbox or a move whose write
+ * this member has missed. */
 static void begin_pass(struct node *node)
 {
     struct catch_up *up = &node->states->catch_up;
 
-    ensure(up->check_count == 0);
+    ensure(up->pass_count == 0);
+    list_remove(&up->read.link);
+    up->has_log = false;
     up->is_passing = true;
     up->is_routine = !up->is_due && up->failed == 0;
     up->failed_before = up->is_due ? UINT64_MAX : up->failed;
-    up->is_second = up->is_routine && up->settled_ms != 0;
-    if (up->is_due) {
-        up->settled_ms = node->now_ms + UNDER_WAY_MS;
-        up->early.size = 0;
-    } else if (node->now_ms >= up->settled_ms) {
-        up->settled_ms = 0;
-    }
     up->is_due = false;
     up->has_sandboxes = false;
     up->after.size = 0;
@@ -304,21 +371,13 @@ static void end_pass(struct node *node)
 {
     struct catch_up *up = &node->states->catch_up;
 
-    ensure(up->asking == 0);
-    ensure(up->repairing == 0);
     ensure(up->doublings <= DOUBLINGS_MAX);
-    if (up->has_stale && up->failed == 0) {
-        log_line(LOG_INFO, "replicas_caught_up", "repaired=%llu",
-                 (unsigned long long)(up->repaired - up->repaired_told));
-        up->repaired_told = up->repaired;
-    }
     up->is_passing = false;
-    up->has_stale &= up->failed > 0;
     up->again_ms =
         node->now_ms +
         (up->failed > 0 ? (uint64_t)PAUSE_MS << up->doublings : DAY_MS);
-    if (up->failed == 0 && up->settled_ms != 0) {
-        up->again_ms = up->settled_ms;
+    if (up->failed == 0 && !up->is_routine && !lags_are_tracked_by_all(node)) {
+        up->again_ms = node->now_ms + UNTRACKED_MS;
     }
     up->doublings =
         up->failed == 0 ? 0 : up->doublings + (up->doublings < DOUBLINGS_MAX);
@@ -342,7 +401,6 @@ struct states_lag catch_up_lag(const struct node *node)
     }
     count = u64_max(count, up->loaded_count + entry_rounds_lag(node));
     count = u64_max(count, entry_rounds_unreached(node));
-    count = u64_max(count, up->recheck_ms != 0);
     return (struct states_lag){.count = count < stored ? count : stored,
                                .has_stale = up->has_stale};
 }
@@ -352,7 +410,7 @@ bool catch_up_has_passed(const struct node *node)
 {
     const struct catch_up *up = &node->states->catch_up;
 
-    return states_lag(node, node->self).count == 0 ||
+    return catch_up_lag(node).count == 0 ||
            (!up->is_due && entry_rounds_lag(node) == 0 &&
             node->states->succession.to != node->self->id &&
             (!up->is_passing || up->failed_before != UINT64_MAX));
@@ -360,24 +418,14 @@ bool catch_up_has_passed(const struct node *node)
 
 /* --- Events --------------------------------------------------------------- */
 
-/* A store may refuse single writes, and work otherwise. The other replicas may
- * have taken them, so that counts as a failed check. The pass waits until the
- * refusals have ended, since its repairs would be refused too. */
-static void watch_refusals(struct node *node)
+static void note_caught_up(struct catch_up *up)
 {
-    struct catch_up *up = &node->states->catch_up;
-    uint64_t refused = state_db_figures(node->states->db)->refused;
-
-    if (refused != up->refused) {
-        up->refused = refused;
-        up->recheck_ms =
-            node->now_ms +
-            u64_max(UNDER_WAY_MS, (uint64_t)PAUSE_MS << up->doublings);
-    } else if (up->recheck_ms != 0 && node->now_ms >= up->recheck_ms &&
-               !up->is_passing) {
-        up->recheck_ms = 0;
-        up->failed = u64_max(up->failed, 1);
-        up->again_ms = node->now_ms;
+    if (up->has_stale && !up->is_passing && !up->is_due && up->failed == 0 &&
+        up->check_count == 0) {
+        log_line(LOG_INFO, "replicas_caught_up", "repaired=%llu",
+                 (unsigned long long)(up->repaired - up->repaired_told));
+        up->repaired_told = up->repaired;
+        up->has_stale = false;
     }
 }
 
@@ -388,33 +436,24 @@ void catch_up_tick(struct node *node)
     if (node->states->db == NULL) {
         return;
     }
-    if (up->had_failed_disk && !member_disk_has_failed(node->self)) {
-        catch_up_again(node);
-    }
-    up->had_failed_disk = member_disk_has_failed(node->self);
-    watch_refusals(node);
+    list_append_all(&up->ready, &up->moving);
     /* A failing store has refused writes. A leaver abandons its pass, which
      * would slow its handover. */
     up->is_due |= node->states->db_trouble != 0 || node->is_leaving;
     if (!up->is_passing && node->is_ready && !node->is_leaving &&
-        node->states->db_trouble == 0 &&
+        node->states->db_trouble == 0 && !member_disk_has_failed(node->self) &&
         (up->is_due || node->now_ms >= up->again_ms)) {
         begin_pass(node);
     }
-    if (up->is_passing && !up->is_second && up->settled_ms != 0 &&
-        up->early.size == 0 && node->now_ms >= up->settled_ms &&
-        !up->has_sandboxes) {
-        up->early = up->after;
+    if (up->is_passing && !up->has_log && list_is_empty(&up->read.link) &&
+        consensus_leader(node) != 0) {
+        consensus_read(node, &up->read);
     }
     if (up->is_passing && (up->is_due || add_more(node)) &&
-        up->check_count == 0) {
+        up->pass_count == 0) {
         end_pass(node);
     }
-    /* A member that is still replaying its log may not know all of its states,
-     * and would report too little lag. */
-    if (node->is_ready) {
-        lags_tell(node);
-    }
+    note_caught_up(up);
 }
 
 void catch_up_again(struct node *node)
@@ -423,33 +462,35 @@ void catch_up_again(struct node *node)
     entry_rounds_again(node);
 }
 
-/* Checks a sandbox that was loaded before a round had compared its state. If no
- * pass is running or due, it gets one that has nothing else to check. */
+/* A pass that is due covers the state. */
+void catch_up_missed(struct node *node, struct bytes key, uint32_t *checks)
+{
+    struct replica_set set;
+
+    if (!registry_find_replica_set(&node->machine.registry, key, &set)) {
+        leave_to_rounds(node, key);
+    } else if (!node->states->catch_up.is_due) {
+        add(node, key, set, checks);
+    }
+}
+
 void catch_up_loaded(struct node *node, struct bytes id)
 {
     const struct sandbox *sandbox =
         registry_sandbox(&node->machine.registry, id);
     struct catch_up *up = &node->states->catch_up;
 
-    up->is_due |= up->check_count >= 2 * CHECKS_MAX;
-    if (sandbox == NULL || up->is_due || (!up->is_passing && up->failed > 0)) {
-        return;
+    up->is_due |= up->loaded_count >= 2 * CHECKS_MAX;
+    if (sandbox != NULL && !up->is_due) {
+        add(node, id, registry_replica_set_of(sandbox), &up->loaded_count);
     }
-    if (!up->is_passing) {
-        up->is_passing = true;
-        up->is_routine = true;
-        up->failed_before = 0;
-        up->has_sandboxes = true;
-        up->copy = UINT64_MAX;
-    }
-    add(node, id, registry_replica_set_of(sandbox), true);
 }
 
 void catch_up_evicted(struct node *node, struct bytes id)
 {
     const struct catch_up *up = &node->states->catch_up;
 
-    if (up->is_due || up->failed > 0 || up->recheck_ms != 0 ||
+    if (up->is_due || up->failed > 0 ||
         (up->is_passing && !up->is_routine && !up->has_sandboxes &&
          bytes_compare(id, id_buf_bytes(&up->after)) > 0)) {
         entry_rounds_again(node);
@@ -461,6 +502,9 @@ void catch_up_open(struct node *node)
     list_init(&node->states->catch_up.ready);
     list_init(&node->states->catch_up.stale);
     list_init(&node->states->catch_up.asked);
+    list_init(&node->states->catch_up.moving);
+    list_init(&node->states->catch_up.read.link);
+    node->states->catch_up.read.done = log_read;
     catch_up_again(node);
 }
 
@@ -471,6 +515,8 @@ void catch_up_close(struct node *node)
 
     list_append_all(&up->ready, &up->stale);
     list_append_all(&up->ready, &up->asked);
+    list_append_all(&up->ready, &up->moving);
+    list_remove(&up->read.link);
     while ((first = list_take_first(&up->ready)) != NULL) {
         mem_free(LIST_ENTRY(first, struct check, link));
     }

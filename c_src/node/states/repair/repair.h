@@ -19,20 +19,49 @@ void catch_up_turn(struct node *node);
 bool catch_up_has_passed(const struct node *node);
 /* Called when this member may have missed writes. */
 void catch_up_again(struct node *node);
+/* Checks a state of which this member has missed a write. `checks` counts that
+ * check until the replica is current, or counts in the lag. */
+void catch_up_missed(struct node *node, struct bytes key, uint32_t *checks);
 /* Checks a sandbox that was loaded before a round had compared its state. */
 void catch_up_loaded(struct node *node, struct bytes id);
 /* Leaves a state to the rounds if no pass has checked it yet. */
 void catch_up_evicted(struct node *node, struct bytes id);
+/* Returns the lag that this member knows of, without catch_up_missed(). */
 struct states_lag catch_up_lag(const struct node *node);
 
 /* --- lags.c --------------------------------------------------------------- */
 
+/* Returns the greatest lag of a member that any connected member knows of. */
 struct states_lag states_lag(const struct node *node,
                              const struct member *member);
-void lags_tell(struct node *node);
-void lags_member_up(struct node *node, struct member *member);
+/* Return whether a member, or each connected one, tracks its writes. */
+bool lags_are_tracked_by(const struct node *node, uint64_t member);
+bool lags_are_tracked_by_all(const struct node *node);
+/* Asks all members about the writes so far. Returns the question's number. */
+uint64_t lags_ask(struct node *node);
+/* Has the next turn send the reports, which otherwise wait for a tick. */
+void lags_wake(struct node *node);
+void lags_turn(struct node *node);
+void lags_tick(struct node *node);
+void lags_member_up(struct node *node, const struct member *member);
+void lags_member_down(struct node *node, const struct member *member);
 [[nodiscard]] int lags_receive(struct node *node, struct link *link,
                                struct bytes message, struct blob *shared);
+[[nodiscard]] int lags_receive_batch(struct node *node, struct link *link,
+                                     struct bytes message, struct blob *shared);
+
+/* --- gates.c -------------------------------------------------------------- */
+
+/* Returns whether all members that can answer a question have done so. */
+bool gates_are_answered(const struct node *node, uint64_t question);
+/* Answers a linearizable status. Its states count as complete only if each
+ * connected member has confirmed that since this call. */
+void gates_answer_status(struct node *node, struct request *request);
+/* Returns whether a leaver that is otherwise done should wait for the repair of
+ * other replicas. It logs a warning if its time is over first. */
+bool gates_delay_exit(struct node *node, uint64_t deadline_ms);
+void gates_turn(struct node *node);
+void gates_close(struct node *node);
 
 /* --- damaged.c ------------------------------------------------------------ */
 

@@ -6,7 +6,8 @@
  * A replica that has missed an append refuses all later ones, usually after the
  * others have completed the write. So its version is noted here, and the next
  * answer tells the owner, who then appends from that version on. If no write
- * follows, a read repairs the replica. */
+ * follows, the replica is repaired as after any missed write (unconfirmed.c).
+ */
 #include "api/results.h"
 #include "api/stored.h"
 #include "base/crc32c.h"
@@ -18,16 +19,12 @@
 #include "node/states/shared/data.h"
 #include "state/message.h"
 
-enum {
-    LAGGARDS_MAX = 65536,
-    REPAIR_AFTER_MS = 2000,
-    REPAIRS_MAX = 8, /* in a tick */
-};
+enum { LAGGARDS_MAX = 65536, NOTE_MS = 2000 };
 
 /* A state with a replica that has refused an append. */
 struct laggard {
     struct list link;
-    uint64_t repair_ms;
+    uint64_t until_ms;
     struct state_version version; /* the oldest of such replicas; 0: none */
     struct bytes id;              /* after this structure */
 };
@@ -62,7 +59,7 @@ static struct laggard *add(struct appends *appends,
 }
 
 /* Notes the version of a replica that has refused an append. If the note can't
- * be stored, a later refusal or the next whole write leads to the repair. */
+ * be stored, the replica gets the whole state instead. */
 void appends_refused(struct node *node, struct bytes message)
 {
     struct appends *appends = &node->states->appends;
@@ -81,7 +78,7 @@ void appends_refused(struct node *node, struct bytes message)
     if (state_version_compare(answer.stamp.version, laggard->version) < 0) {
         laggard->version = answer.stamp.version;
     }
-    laggard->repair_ms = node->now_ms + REPAIR_AFTER_MS;
+    laggard->until_ms = node->now_ms + NOTE_MS;
     list_remove(&laggard->link);
     list_append(&appends->queue, &laggard->link);
 }
@@ -90,14 +87,13 @@ void appends_tick(struct node *node)
 {
     struct appends *appends = &node->states->appends;
 
-    for (int i = 0; i < REPAIRS_MAX && !list_is_empty(&appends->queue); i++) {
+    while (!list_is_empty(&appends->queue)) {
         struct laggard *laggard =
             LIST_ENTRY(appends->queue.next, struct laggard, link);
 
-        if (laggard->repair_ms > node->now_ms) {
+        if (laggard->until_ms > node->now_ms) {
             return;
         }
-        states_repair(node, laggard->id);
         forget(appends, laggard);
     }
 }

@@ -44,6 +44,10 @@ static void carry_out(struct node *node, const struct state_effects *effects)
     for (size_t i = 0; i < effects->completion_count; i++) {
         const struct state_completion *done = &effects->completions[i];
 
+        /* Whoever repairs a replica verifies that itself. */
+        if (done->unconfirmed != 0 && !done->request->is_repair) {
+            unconfirmed_add(node, done);
+        }
         /* For seals, moves and background work (`is_upkeep`), `user` points to
          * a task with a callback. Otherwise it is the number of a call. */
         if (done->type == STATE_SEAL || done->type == STATE_MOVE ||
@@ -136,6 +140,9 @@ int coordinator_receive(struct node *node, uint64_t from, struct bytes message,
             refused = effects.completions[0];
             refused.rv = ERR_STORE;
             effects.completions = &refused;
+        }
+        if (effects.is_late_write) {
+            unconfirmed_answered(node, from, effects.ticket);
         }
         replicas_answered(node, effects.answered, from);
         carry_out(node, &effects);

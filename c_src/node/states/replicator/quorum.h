@@ -5,6 +5,10 @@
 
 #include "node/states/shared/shared.h"
 
+struct id_buf;
+struct peer_lag;
+struct write_mark;
+
 /* --- coordinator.c -------------------------------------------------------- */
 
 /* Starts a read or a write of a request (`user` is its number), whose handler
@@ -34,6 +38,34 @@ void coordinator_open(struct node *node);
 void coordinator_close(struct node *node);
 /* Repeats lost messages, and ends the operations whose time is over. */
 void coordinator_turn(struct node *node);
+
+/* --- unconfirmed.c -------------------------------------------------------- */
+
+void unconfirmed_open(struct node *node);
+void unconfirmed_close(struct node *node);
+void unconfirmed_tick(struct node *node);
+/* Notes a write that has ended without some answers, and such an answer. */
+void unconfirmed_add(struct node *node, const struct state_completion *done);
+void unconfirmed_answered(struct node *node, uint64_t from, uint64_t ticket);
+/* Returns the order of the oldest write that a peer has yet to confirm or to
+ * check; UINT64_MAX: there is none. */
+uint64_t unconfirmed_first_order(const struct node *node);
+
+/* Returns the entry of a connected member or of this member; else NULL. The id
+ * 0 finds a free entry. */
+struct peer_lag *unconfirmed_peer(const struct node *node, uint64_t id);
+/* Gives an entry to a member, which begins with a doubt; 0 frees it. */
+void unconfirmed_reset(struct node *node, struct peer_lag *peer, uint64_t id);
+/* Notes that a peer may lack anything. NULL is allowed. */
+void unconfirmed_doubt(struct node *node, struct peer_lag *peer);
+void unconfirmed_doubt_all(struct node *node);
+/* Returns the oldest write whose id a peer has yet to check; without one, both
+ * numbers are UINT64_MAX. */
+struct write_mark unconfirmed_first_missed(const struct peer_lag *peer);
+/* Moves the oldest ids into the peer's batch, unless that is still open. */
+void unconfirmed_fill_batch(struct node *node, struct peer_lag *peer);
+/* Removes the oldest id. False: there is none. */
+bool unconfirmed_take_id(struct peer_lag *peer, struct id_buf *ret_id);
 
 /* --- states.c ------------------------------------------------------------- */
 

@@ -10,6 +10,7 @@
 #include "node/postgres/postgres.h"
 #include "node/shared/locals.h"
 #include "node/states/shared/entries_data.h"
+#include "node/states/shared/lag_data.h"
 #include "node/states/shared/shared.h"
 #include "node/states/shared/standby_data.h"
 #include "registry/id_buf.h"
@@ -77,55 +78,41 @@ struct full_member {
     uint64_t until_ms;
 };
 
-/* What another member has reported, and was told; catch_up.c */
-struct peer_lag {
-    uint64_t id; /* 0: the entry is free */
-    bool is_known;
-    struct states_lag lag;
-    uint64_t told;
-    uint64_t tell_ms;
-};
-
 /* The comparison of this member's replicas with the others; catch_up.c */
 struct catch_up {
-    struct list ready; /* checks that wait for their next question */
-    struct list stale; /* for their repair */
-    struct list asked; /* for an answer */
+    struct list ready;  /* checks that wait for their next question */
+    struct list stale;  /* for their repair */
+    struct list asked;  /* for an answer */
+    struct list moving; /* for the end of a move to this member */
     uint32_t check_count;
-    uint32_t loaded_count; /* of these checks: see catch_up_loaded() */
+    uint32_t pass_count;   /* of these checks: those of the pass */
+    uint32_t loaded_count; /* ... and see catch_up_loaded() */
     uint32_t asking;
     uint32_t repairing;
-    uint32_t window;      /* repairs at a time */
-    size_t big_size;      /* of recent repairs */
-    bool is_due;          /* writes may have been missed since the pass began */
-    bool had_failed_disk; /* at the last tick */
+    uint32_t window; /* repairs at a time */
+    size_t big_size; /* of recent repairs */
+    bool is_due;     /* writes may have been missed since the pass began */
     bool is_passing;
-    bool is_routine;     /* no state counts as missing during this pass */
-    bool has_stale;      /* one was found, and not all are current yet */
-    bool has_sandboxes;  /* the pass has reached the conflict copies */
-    struct id_buf after; /* the last sandbox in the pass */
-    uint64_t copy;       /* number of the last conflict copy in the pass */
-    uint64_t current;    /* states found or made current in the pass */
-    uint64_t failed;
-    bool is_second; /* the pass repeats only the beginning of the last one */
-    uint64_t
-        settled_ms; /* missed operations are over by then; 0: checked since */
-    struct id_buf
-        early; /* where the pass was at that time; empty: at its end */
+    struct consensus_read read; /* with which a pass begins */
+    bool has_log;               /* that read is done */
+    bool is_routine;        /* no state counts as missing during this pass */
+    bool has_stale;         /* one was found, and not all are current yet */
+    bool has_sandboxes;     /* the pass has reached the conflict copies */
+    struct id_buf after;    /* the last sandbox in the pass */
+    uint64_t copy;          /* number of the last conflict copy in the pass */
+    uint64_t current;       /* states found or made current in the pass */
+    uint64_t failed;        /* checks, since the pass began */
     uint64_t failed_before; /* in the previous pass; UINT64_MAX: unknown */
     uint32_t doublings;
     uint64_t again_ms;
-    uint64_t refused;    /* writes, by the store; as of the last tick */
-    uint64_t recheck_ms; /* of the pass that looks for them; 0: none is owed */
-    uint64_t repaired;   /* since the start */
+    uint64_t repaired; /* since the start */
     uint64_t repaired_told;
-    struct peer_lag peers[MEMBERS_MAX];
 };
 
 /* appends.c */
 struct appends {
     struct map laggards; /* of struct laggard, by id */
-    struct list queue;   /* the same, by the time of their repair */
+    struct list queue;   /* the same, by their last refusal */
     uint64_t count;      /* since the start, like the next three */
     uint64_t size;
     uint64_t whole_size;
@@ -157,13 +144,16 @@ struct states {
     struct appends appends;
     struct list folds;    /* folding.c: waiting for the thread */
     struct fold *folding; /* in the thread; NULL: none */
+    struct unconfirmed unconfirmed;
     struct catch_up catch_up;
+    struct lags lags;
     struct holder holder;
     struct transfer transfer;
     struct standby standby;
     struct standby_succession succession;
     struct set_aside set_aside;
     uint64_t predecessor; /* readiness.c: the outdated member it waits for */
+    uint64_t question;    /* readiness.c: before it is ready; 0: none yet */
     bool is_awaiting;     /* readiness.c: its check has not passed yet */
     uint64_t replica_set_asked; /* the latest one of a write or promise here */
     bool accepts_survivors;     /* leader: survivors.c */

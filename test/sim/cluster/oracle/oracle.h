@@ -75,6 +75,15 @@ const char *owners_find_open_work(const struct node *node);
 void delays_excuse(uint64_t ms);
 void delays_check(void);
 
+/* --- gate.c --------------------------------------------------------------- */
+
+/* Asks as `quorate wait --for replicas` does, and returns whether it passes. */
+void gate_ask(struct caller *caller);
+bool gate_has_passed(const struct caller *caller);
+/* Does that all the time, on the operator's host, and then reads the disks. */
+void gate_begin(void);
+void gate_step(struct host *host);
+
 /* --- history.c ------------------------------------------------------------ */
 
 enum access_kind { ACCESS_READ, ACCESS_ACQUIRE, ACCESS_WRITE, ACCESS_DELETE };
@@ -129,9 +138,10 @@ void history_check(void);
 void replicas_trace(void); /* all records */
 void replicas_follow_log(const struct node *node);
 /* Returns what a replica lacks of the writes up to a moment, or NULL. States
- * that have moved since its start are left out. */
+ * that have moved at `moved_before_ms` or later are left out. */
 const char *replicas_find_stale(const struct node *node,
-                                const struct host *host, uint64_t moment);
+                                const struct host *host, uint64_t moment,
+                                uint64_t moved_before_ms);
 /* Returns what any member's disk lacks or has too much of, or NULL. */
 const char *replicas_find_fault(const struct node *node);
 /* Returns the number of the write that a disk has, or 0 if its member is not

@@ -241,7 +241,8 @@ uint64_t replicas_surviving(const struct command_machine *machine,
 /* --- Rules ---------------------------------------------------------------- */
 
 static const char *find_stale(struct view *view, const struct node *node,
-                              const struct host *host, uint64_t moment)
+                              const struct host *host, uint64_t moment,
+                              uint64_t moved_before_ms)
 {
     for (size_t id = 0; id < id_count(); id++) {
         const struct access *write = needed_write(node, id, moment);
@@ -250,7 +251,7 @@ static const char *find_stale(struct view *view, const struct node *node,
         /* A move, like a write, is complete at a majority. */
         if (write == NULL ||
             !is_replica(&node->machine.registry, id, host->member_id) ||
-            (moment != NEVER && moved_ms[id] >= host->start_ms)) {
+            (moment != NEVER && moved_ms[id] >= moved_before_ms)) {
             continue;
         }
         stored = stored_at(view, host, id);
@@ -269,15 +270,12 @@ static const char *find_stale(struct view *view, const struct node *node,
 }
 
 const char *replicas_find_stale(const struct node *node,
-                                const struct host *host, uint64_t moment)
+                                const struct host *host, uint64_t moment,
+                                uint64_t moved_before_ms)
 {
     struct view view = {.is_read = {false}};
-    const char *stale = find_stale(&view, node, host, moment);
 
-    if (view.is_read[host_index(host)]) {
-        tally(TALLY_OF_GATES);
-    }
-    return stale;
+    return find_stale(&view, node, host, moment, moved_before_ms);
 }
 
 static const char *find_removed(struct view *view, const struct node *node,
@@ -384,7 +382,7 @@ const char *replicas_find_fault(const struct node *node)
             membership_roles(consensus_membership(node), host->member_id);
 
         if (fault == NULL && (roles & ROLE_VOTER) != 0) {
-            fault = find_stale(&view, node, host, NEVER);
+            fault = find_stale(&view, node, host, NEVER, NEVER);
         }
         if (fault == NULL && roles != 0) {
             fault = find_removed(&view, node, host);

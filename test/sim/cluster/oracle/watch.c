@@ -190,9 +190,9 @@ static bool awaits_gate(const struct host *leader, const struct host *host)
             ROLE_VOTER) != 0;
 }
 
-/* `quorate wait --for replicas` passes if the leader reports all states as
- * complete. A write may still be on its way to a replica then, but none that
- * was acknowledged before that replica's start: nobody sends it again. */
+/* The local status and the metrics ask no question (gate.c). If they count all
+ * states as complete, a recent write may be unconfirmed, but none that was
+ * acknowledged before the replica's start. */
 static void watch_gate(const struct host *leader)
 {
     FOREACH_MEMBER_HOST (host) {
@@ -209,7 +209,9 @@ static void watch_gate(const struct host *leader)
             return;
         }
         process->has_passed_gate = true;
-        stale = replicas_find_stale(leader->node, host, process->start_moment);
+        stale = replicas_find_stale(leader->node, host, process->start_moment,
+                                    host->start_ms);
+        tally(TALLY_OF_GATES);
         if (stale != NULL) {
             world_fail("gate passes too early", "%s", stale);
         }
@@ -306,6 +308,8 @@ void oracle_logged(const struct host *host, const char *event)
         tally(TALLY_OF_INSTALLS);
     } else if (strcmp(event, "replicas_caught_up") == 0) {
         tally(TALLY_OF_CATCH_UPS);
+    } else if (strcmp(event, "replicas_far_behind") == 0) {
+        tally(TALLY_OF_FULL_TABLES);
     } else if (strcmp(event, "voter_replaced") == 0) {
         tally(TALLY_OF_REPLACEMENTS);
     }

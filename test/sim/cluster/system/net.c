@@ -20,7 +20,8 @@ enum {
     OUT_SIZE_MAX = 16 * 1024 * 1024,
     INSERTS_MAX = 256,
     NOTICE_MAX_MS = 300,
-    RETRANSMIT_MS = 200
+    RETRANSMIT_MS = 200,
+    UNREAD_MS = 200
 };
 
 struct packet {
@@ -327,6 +328,23 @@ static void insert_shared(struct peer *peer)
     peer->insert_count = 0;
 }
 
+/* As PEERS_OUT_HARD_MAX. The kernel takes what the other end reads soon. */
+static bool is_unread(const struct peer *peer)
+{
+    size_t size = 0;
+
+    if (world.shape.link_output == 0 || peer->other == NULL ||
+        peer->host->disk == NULL || peer->peers->host->disk == NULL) {
+        return false;
+    }
+    LIST_FOREACH (link, &peer->other->packets) {
+        const struct packet *packet = LIST_ENTRY(link, struct packet, link);
+
+        size += packet->due_ms + UNREAD_MS < world.now_ms ? packet->size : 0;
+    }
+    return size > world.shape.link_output;
+}
+
 void net_flush(struct peers *peers)
 {
     FOREACH_PEER (peer, peers) {
@@ -337,6 +355,13 @@ void net_flush(struct peers *peers)
             send_packet(peer, &peer->out);
             send_packet(peer, &peer->bulk);
             peer->batch = (struct batch){0};
+            if (is_unread(peer)) {
+                trace("%s cuts its link to %s, which doesn't read",
+                      peers->host->name, peer->host->name);
+                tally(TALLY_OF_FULL_LINKS);
+                delays_excuse(0);
+                end_link(peer);
+            }
         }
     }
 }

@@ -3,7 +3,9 @@
  * that runs the simulator. Functions named __wrap_NAME are linked in front of
  * the product's own, with the option --wrap. */
 #include "base/ensure.h"
+#include "base/err.h"
 #include "base/version.h"
+#include "dist/chunks.h"
 #include "io/host_memory.h"
 #include "node/consensus/consensus.h"
 #include "raft/raft.h"
@@ -175,6 +177,43 @@ WRAP(uint64_t, seal_window_size, const struct seal_window *window,
     return world.shape.seal_window != 0
                ? world.shape.seal_window
                : __real_seal_window_size(window, now_ms);
+}
+
+WRAP(int, chunks_send, struct chunks *chunks, struct inbox *inbox,
+     const struct chunks_message *message, uint64_t now_ms, struct buf *out)
+{
+    int rv;
+
+    if (world.shape.streams != 0) {
+        chunks->out_count_max = world.shape.streams;
+    }
+    rv = __real_chunks_send(chunks, inbox, message, now_ms, out);
+    if (rv == ERR_BUSY) {
+        tally(TALLY_OF_FULL_STREAMS);
+    }
+    return rv;
+}
+
+WRAP(int, state_db_open, const struct state_db_config *config,
+     struct buf *error, struct state_db **ret_db)
+{
+    struct state_db_config small = *config;
+
+    /* `quorate recover` opens stores too, and knows the real limit. */
+    small.queue_count_max = config->is_batched ? world.shape.store_queue : 0;
+    return __real_state_db_open(&small, error, ret_db);
+}
+
+WRAP(int, state_db_submit_shared, struct state_db *db, uint64_t from,
+     struct bytes head, struct bytes value, struct blob *blob,
+     struct state_db_log log)
+{
+    int rv = __real_state_db_submit_shared(db, from, head, value, blob, log);
+
+    if (rv == ERR_BUSY) {
+        tally(TALLY_OF_FULL_QUEUES);
+    }
+    return rv;
 }
 
 /* --- Handovers: a leader accepts nothing while it waits for its successor - */

@@ -393,7 +393,8 @@ static void a_stale_replica_is_a_finding_until_it_is_repaired(void **state)
     f->members[0].stands_still = false;
     f->members[1].stands_still = false;
     await(f, !catch_up->has_stale);
-    assert_false(has_stale_finding(f, admin));
+    /* The others repeat its lag until their next tick. */
+    await(f, !has_stale_finding(f, admin));
     assert_has(ask(f, admin, "state_replicator", "get_state", "[\"a\"]"),
                "{ok,one,");
 }

@@ -275,7 +275,7 @@ static struct node *restart(struct fixture *f, size_t place)
     fixture_stop(f, place);
     fixture_start(f, place);
     node = f->members[place].node;
-    await(f, node->is_ready && !node->states->catch_up.is_due);
+    await(f, node->is_ready && node->states->catch_up.is_passing);
     return node;
 }
 
@@ -442,51 +442,6 @@ static void a_member_without_its_directory_completes_no_copy(void **state)
     assert_ok(transfer(f, other, replica->self->id));
 }
 
-/* Its links stay up, so nothing else tells it that it has missed a write. */
-/* Writes "a" on the first two members. */
-static void write_without_the_last(struct fixture *f, uint64_t epoch)
-{
-    struct state_message write = promise_of(epoch, UINT64_MAX - 1);
-
-    write.kind = STATE_KIND_WRITE;
-    write.has_version = true;
-    for (size_t i = 0; i < 2; i++) {
-        assert_ok(submit(f->members[i].node, write, true));
-        assert_true(record_at(f, f->members[i].node).has_version);
-    }
-}
-
-static void a_member_catches_up_when_its_directory_returns(void **state)
-{
-    struct fixture *f = *state;
-    uint64_t epoch = given_sandbox(f, "#{}");
-    struct node *stale = f->members[2].node;
-    const struct catch_up *catch_up = &stale->states->catch_up;
-
-    set_missing(f, stale, true);
-    /* The second pass, for writes that were under way, would repair it too. */
-    await(f, catch_up->had_failed_disk && !catch_up->is_due &&
-                 !catch_up->is_passing && catch_up->settled_ms == 0);
-    write_without_the_last(f, epoch);
-    assert_false(record_at(f, stale).has_version);
-    set_missing(f, stale, false);
-    await(f, record_at(f, stale).has_version);
-}
-
-static void a_write_that_ends_after_the_pass_is_caught_up(void **state)
-{
-    struct fixture *f = *state;
-    uint64_t epoch = given_sandbox(f, "#{}");
-    struct node *stale = f->members[2].node;
-    struct catch_up *catch_up = &stale->states->catch_up;
-
-    catch_up->is_due = true;
-    await(f, !catch_up->is_due && !catch_up->is_passing);
-    assert_int_equal(catch_up->failed, 0);
-    write_without_the_last(f, epoch);
-    await(f, record_at(f, stale).has_version);
-}
-
 int main(void)
 {
 #define TEST(name) \
@@ -503,8 +458,6 @@ int main(void)
         TEST(a_replica_that_was_deleted_by_mistake_catches_up),
         TEST(a_member_without_its_directory_refuses_entries),
         TEST(a_member_without_its_directory_completes_no_copy),
-        TEST(a_write_that_ends_after_the_pass_is_caught_up),
-        TEST(a_member_catches_up_when_its_directory_returns),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

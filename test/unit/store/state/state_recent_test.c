@@ -113,7 +113,6 @@ static void a_refused_write_leaves_no_version(void **state)
     status = write_value(fixture, "a", 5, 2, value);
     is_failing = false;
     assert_int_equal(status, STATE_STATUS_IO);
-    assert_int_equal(state_db_figures(fixture->db)->refused, 1);
     /* A repetition of the first write brings the record back into memory. */
     assert_int_equal(write_value(fixture, "a", 5, 1, value), STATE_STATUS_OK);
     assert_version(fixture, "a", 5, 1);
