@@ -322,6 +322,7 @@ api_pages(A, After) ->
     end.
 
 api(#{http := Address}, Path) ->
+    {ok, _} = application:ensure_all_started(inets),
     Url = binary_to_list(iolist_to_binary(["http://", Address, "/api/", Path])),
     {ok, {{_, 200, _}, _, Body}} = httpc:request(get, {Url, []}, [], [{body_format, binary}]),
     ct_json:decode(Body).
