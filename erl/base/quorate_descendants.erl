@@ -22,8 +22,8 @@
 
 -export([stop/2, find/1, note/1, has_programs/1, stop_noted/2, grace_ms/0]).
 -export([kill_sandboxes/2, sweep_sandboxes/2, kill_urgently/2]).
--export([attach/0, mark/1, spare_port/1, signal_remote_links/0, linked_tasks/0, is_server/1]).
--export([orphans/1]).
+-export([attach/0, mark/1, spare_port/1, signal_remote_links/0, is_alone/0, linked_tasks/0]).
+-export([is_server/1, orphans/1]).
 
 -export_type([noted/0, key/0]).
 
@@ -153,6 +153,10 @@ signal_remote_links() ->
     {links, Links} = process_info(self(), links),
     lists:foreach(fun(Pid) -> true = exit(Pid, shutdown) end,
                   [Pid || Pid <- Links, is_pid(Pid), node(Pid) =/= node()]).
+
+%% @doc Returns true if certainly nothing else belongs to the work of the calling process.
+-spec is_alone() -> boolean().
+is_alone() -> process_info(self(), [links, monitors]) =:= [{links, []}, {monitors, []}].
 
 %% @doc Returns the linked processes that the calling process has started, apart from OTP behaviours
 %% and registered processes.

@@ -31,6 +31,7 @@
                 cancelled = [] :: [pid()], % earlier renewers
                 epoch :: quorate:epoch() | undefined,
                 held_until :: quorate_deadline:deadline() | undefined, % since the function began
+                is_alone = false :: boolean(), % the runner is exiting, and leaves nothing
                 timer :: reference() | undefined}).
 
 -spec start_link(call()) -> gen_server:start_ret().
@@ -75,6 +76,8 @@ handle_info({timeout, Timer, _}, #state{timer = Timer} = State) ->
     stop(failure(timeout, State), State);
 handle_info(function_timeout, State) ->
     stop(failure(function_timeout, State), State);
+handle_info({Tag, returned_alone}, #state{call = #{tag := Tag}} = State) ->
+    handle_info({Tag, returned}, State#state{is_alone = true});
 %% After a freeze of this node, that message may come before the timer's.
 handle_info({Tag, returned}, #state{call = #{tag := Tag}, held_until = HeldUntil} = State) ->
     case quorate_deadline:left(HeldUntil) of
@@ -162,6 +165,8 @@ hold_until(HeldUntil, #state{timer = Earlier} = State) ->
 
 %% Internals: ending
 
+end_function(_, #state{is_alone = true}) ->
+    ok;
 end_function(_, #state{call = #{runner := Runner}, held_until = undefined}) ->
     true = exit(Runner, kill),
     await_exit(Runner, infinity);

@@ -167,7 +167,7 @@ spawn_runner(Tag, Fun) ->
                 ok = quorate_descendants:mark(Guard),
                 Result = quorate_trace:adopt(Trace, fun() -> call(Fun, Lock) end),
                 Caller ! {Tag, result, Result},
-                linger(Result, Tag, Guard);
+                finish(Result, Tag, Guard);
             {'DOWN', Monitor, process, _, _} ->
                 ok
         end
@@ -193,6 +193,13 @@ for_server(Other) -> Other.
 call(Fun, Lock) ->
     try {ok, Fun(Lock)}
     catch Class:Reason:Stack -> {Class, Reason, Stack}
+    end.
+
+%% Most functions leave nothing, which saves the guard a look and a message.
+finish(Result, Tag, Guard) ->
+    case quorate_descendants:is_alone() of
+        true -> Guard ! {Tag, returned_alone}, ok;
+        false -> linger(Result, Tag, Guard)
     end.
 
 %% Its links lead the guard to its descendants. It outlives them and exits normally, so that other
