@@ -287,7 +287,7 @@ $B/next/quorate: $(MAIN_OBJECT) $B/test/compat/upgrade/next_version.o $B/libquor
     $B/libquorate_core.a $B/link
 	@mkdir -p $(@D)
 	$(call link,$(UNIT_LDFLAGS))
-$B/next/quorate: private LTO := no
+$B/next/quorate: private WHOLE_plain := -fno-lto
 
 # --- The event loop ------------------------------------------------------------
 

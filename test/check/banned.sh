@@ -89,7 +89,7 @@ banned "ask registry_presence() whether an id is absent; that may be unknown" \
 # Only the replay of old logs, and the recovery of old directories, meet an earlier version.
 mapfile -t not_replaying < <(printf '%s\n' "${c_files[@]}" | grep -v -E '^c_src/(command|recovery)/')
 banned "members serve only from COMMAND_VERSION_FLOOR on" \
-    'COMMAND_VERSION_[2-8]([^0-9]|$)|(machine(\\.|->)version|version\\.known) *[<>=!]+ *[0-8]([^0-9]|$)' \
+    'COMMAND_VERSION_[2-8]([^0-9]|$)|(machine(\\.|->)version|version\\.known) *[<>=!]+ *[1-8]([^0-9]|$)' \
     "${not_replaying[@]}"
 
 banned "atoms are never freed; make no atom of what somebody sends" \

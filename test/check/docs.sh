@@ -160,10 +160,10 @@ check_calls() {
                         module[word[2]] = word[4]
                         $0 = substr($0, RSTART + RLENGTH)
                     }
-                    while (match($0, /(ONE|BOTH|ALSO)\([A-Z_]+, [0-9]+, [A-Z]+, "[a-z_]+", [0-9]+/)) {
+                    while (match($0, /(ONE|BOTH|ALSO)\([A-Z_]+, [A-Z]+, "[a-z_]+", [0-9]+/)) {
                         split(substr($0, RSTART, RLENGTH), word, /[(,"]+ *"?/)
-                        print module[word[4]] ":" word[5] "/" word[6]
-                        if (word[1] != "ONE") print module[word[4]] ":" word[5] "/" word[6] + 1
+                        print module[word[3]] ":" word[4] "/" word[5]
+                        if (word[1] != "ONE") print module[word[3]] ":" word[4] "/" word[5] + 1
                         $0 = substr($0, RSTART + RLENGTH)
                     }
                 }')" \
