@@ -231,9 +231,9 @@ try refused_write_back_never_counts c_src/state/coordinator.c \
     state/coordinator_test a_refused_write_back_counts_where_it_is_stored
 try write_is_forgotten_at_the_majority c_src/node/states/replicator/coordinator.c \
     '/unconfirmed_add(node, done);/d' \
-    node/states/lags_test a_dropped_write_is_repaired_without_a_pass
+    node/states/lags_test a_late_answer_confirms_a_write
 try missing_answer_never_counts c_src/node/states/replicator/unconfirmed.c \
-    's/if (write->missing\[i\] != 0) {/if (false) {/' \
+    's/if (peer->id == member ||/if (false ||/' \
     node/states/lags_test a_write_that_ends_after_the_pass_is_caught_up
 try late_answer_is_ignored c_src/node/states/replicator/coordinator.c \
     '/unconfirmed_answered(node/d' node/states/lags_test a_late_answer_confirms_a_write

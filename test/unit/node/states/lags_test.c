@@ -295,8 +295,8 @@ int main(void)
     cmocka_unit_test_setup_teardown(name, fixture_three, fixture_close)
     const struct CMUnitTest tests[] = {
         TEST(a_late_answer_confirms_a_write),
-        TEST(a_dropped_write_is_repaired_without_a_pass),
         TEST(a_write_that_ends_after_the_pass_is_caught_up),
+        TEST(a_dropped_write_is_repaired_without_a_pass),
         TEST(a_member_catches_up_when_its_directory_returns),
         TEST(a_pass_covers_what_a_lost_coordinator_knew),
         TEST(a_refused_write_of_0_13_makes_a_pass_due),
