@@ -238,11 +238,11 @@ static void tell_unreached(const struct report *report)
 
         if (has_name(row, "tls", "unknown") ||
             find_row(&report->before, "unchecked", "", node.text).size > 0) {
-            (void)fprintf(stderr,
-                          "quorate: could not reach %s, or it is too old to "
-                          "list its links; it applies the revocation when a "
-                          "member reaches it\n",
-                          node.text);
+            (void)fprintf(
+                stderr,
+                "quorate: could not reach %s; it applies the revocation when a "
+                "member reaches it\n",
+                node.text);
         }
     }
 }

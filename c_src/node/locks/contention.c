@@ -177,12 +177,15 @@ const struct sandbox *locks_stalled(const struct node *node,
                                     uint32_t *ret_count)
 {
     const struct contention *contention = &node->locks->contention;
-    const struct lock *lock =
-        registry_lock_at(&node->machine.registry, stalled_id(contention),
-                         contention->stalled_epoch);
+    const struct lock *lock;
 
     *ret_count = contention->stall_count;
-    return lock != NULL && has_report(node) ? lock->sandbox : NULL;
+    if (contention->stall_count == 0 || !has_report(node)) {
+        return NULL;
+    }
+    lock = registry_lock_at(&node->machine.registry, stalled_id(contention),
+                            contention->stalled_epoch);
+    return lock != NULL ? lock->sandbox : NULL;
 }
 
 /* --- Reports -------------------------------------------------------------- */

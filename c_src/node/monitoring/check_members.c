@@ -355,7 +355,6 @@ void check_clock_differs(const struct node *node, struct findings *findings)
     }
 }
 
-/* Older members don't report it. */
 void check_releases_differ(const struct node *node, struct findings *findings)
 {
     const struct member *member;

@@ -12,7 +12,7 @@
 enum {
     LONG_MS = 1000,
     ASK_AGAIN_MS = 5000,
-    OTHERS_MS = 2000, /* for their answers; a worker of 0.9.0 gives none */
+    OTHERS_MS = 2000, /* for their answers */
 };
 
 /* Codes share a list with the ids of leases, which lack this bit. */

@@ -60,7 +60,7 @@ static void describe(struct node *node, struct worker *worker,
     memcpy(ret->load, record->heat.load, sizeof(ret->load));
     memcpy(ret->total, record->sample.total, sizeof(ret->total));
     memcpy(ret->host, record->sample.host, sizeof(ret->host));
-    if (ret->total[HEAT_CPU] == 0) { /* a worker of 0.8.0 or earlier */
+    if (ret->total[HEAT_CPU] == 0) { /* it has not answered */
         ret->total[HEAT_CPU] = (uint64_t)worker->capacity.cpu * 1000;
         ret->total[HEAT_MEMORY] = (uint64_t)worker->capacity.memory * 1024;
     }

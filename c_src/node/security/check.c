@@ -181,9 +181,8 @@ static const struct weakness {
      "Unless clients or a rotation need that authority, install a ca.pem "
      "without it; `quorate pki show ca.pem` lists the authorities."},
     {"unchecked", SEVERITY_WARNING, is_unchecked, NULL,
-     "The node did not answer, runs an earlier release, or has TLS files that "
-     "only OTP can read. A worker of an earlier release ignores revocations.",
-     "Start or upgrade it; see `quorate health`. Give an Erlang node "
+     "The node did not answer, or has TLS files that only OTP can read.",
+     "Start it; see `quorate health`. Give an Erlang node "
      "`certfile`, `cacertfile` and an unencrypted key."},
     {"stale_links", SEVERITY_INFO, has_stale_links, NULL,
      "Links are open whose cookie or certificate would now be refused. That is "

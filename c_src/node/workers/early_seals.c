@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Seals the state of a sleeping sandbox while the PLACE that wakes it is being
- * committed, so that the wake waits for both at once. Since cluster version 6;
+ * committed, so that the wake waits for both at once.
  * test/sim/models/waking.py checks the rules.
  *
  * The seal can't have the new owner's epoch: if the entry is lost, the next

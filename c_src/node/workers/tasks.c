@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Asks the workers which of their servers have tasks, and which states fail to
- * start under their code, when the rebalancer is about to choose moves. Workers
- * of earlier releases give no answer. */
+ * start under their code, when the rebalancer is about to choose moves. */
 #include "base/numbers.h"
 #include "etf/match.h"
 #include "node/scheduling/scheduling.h"

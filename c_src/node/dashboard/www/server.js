@@ -97,7 +97,7 @@ export function serverCards(server, params) {
   if (status === 'pending') return h('section.card', empty('Reading the server', 'This doesn’t wake it.'));
   if (!details || details.error) {
     return h('section.card', empty('Timers, tasks and the outbox are unknown', details
-      ? `The state can’t be read: ${details.error}.` : 'No worker has answered. It may run an earlier release.'));
+      ? `The state can’t be read: ${details.error}.` : 'No worker has answered. '));
   }
   const {counts} = details;
   const failing = (key) => `${count(details[key].filter((row) => row.failures > 0).length)} failing`;
