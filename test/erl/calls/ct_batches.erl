@@ -24,11 +24,11 @@ send(Member, Funs) ->
     true = erlang:resume_process(Connection),
     Refs.
 
-%% Waits until the member is known to take batches.
+%% Waits until the connection is open.
 connection(Member) ->
     quorate_ct:await(shared, fun() ->
         case quorate_node_table:connection(Member) of
-            {Connection, Pending} when Pending =/= none -> {true, {Connection, Pending}};
+            {Connection, Pending} -> {true, {Connection, Pending}};
             _ -> false
         end
     end).

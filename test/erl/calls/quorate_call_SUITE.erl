@@ -56,6 +56,7 @@ a_lost_request_is_not_sent_again(Config) ->
 answers_come_before_the_loss(Config) ->
     [#{node := Node} = First, _] = ?config(doubles, Config),
     connect(First),
+    ok = quorate_member_double:set(First, #{shows_batches => true}),
     Callers = ct_batches:send(Node, [fun() -> quorate:stop_sandbox(Id) end || Id <- [a, b, c]]),
     [{answers_to, Connection}, {{_, [[alias | A] | _]}, _}, _, {{_, [[alias | C] | _]}, _}] =
         receive {double, Node, {calls, Calls}} -> Calls end,

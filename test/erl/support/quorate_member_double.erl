@@ -66,7 +66,7 @@ init(Test, Node) ->
 
 loop(#{test := Test, node := Node, tells_keepalives := Tells} = State) ->
     receive
-        {quorate, 1, calls, Calls} ->
+        {quorate, 1, calls, Calls} when not is_map_key(shows_batches, State) ->
             _ = [self() ! {'$gen_call', From, binary_to_term(Call)}
                  || {From, Call} <- Calls, is_binary(Call)],
             loop(State);
