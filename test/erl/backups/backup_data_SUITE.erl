@@ -20,7 +20,7 @@ suite() -> [{timetrap, {seconds, 120}}].
 all() ->
     [a_vanished_repository, reading_a_repository, a_drill_with_timers, several_sandboxes,
      a_copy_without_timers, a_copy_of_a_part, an_interrupted_copy, local_mode,
-     an_old_conflict_copy, a_backup_waits_for_the_version, more_states_than_copies,
+     an_old_conflict_copy, two_of_three_are_backed_up, more_states_than_copies,
      a_copy_and_the_database, a_copy_never_merges, writes_that_a_rollback_dropped].
 
 not_in_postgres() ->
@@ -92,21 +92,15 @@ a_vanished_repository(Given) ->
 
 warning({0, _, Errors}) -> string:find(Errors, "warning").
 
-%% A new cluster keeps version 1 until it has all its members.
-a_backup_waits_for_the_version(Given) ->
+two_of_three_are_backed_up(Given) ->
     Context = ?config(context, Given),
     Voters = lists:zip(["v1", "v2", "v3"], quorate_ct:free_ports(3)),
     [A, B, C] = [quorate_ct:member(Context, Name, Voters, []) || {Name, _} <- Voters],
     Config = [{member, A}, {url, path("early", Given)} | proplists:delete(worker, Given)],
     _ = quorate_ct:await_leader(?config(client, Config),
                                 [quorate_ct:start_member(Context, M) || M <- [A, B]]),
-    {_, Ref} = spawn_monitor(fun() -> backup("create", [], Config) end),
-    await(too_old, fun() ->
-        {_, _, Errors} = run(args("create", ["--timeout", "500ms"], Config), Config),
-        string:find(Errors, "cluster version 4") =/= nomatch
-    end),
+    ?assertMatch(#{<<"kind">> := <<"full">>}, backup("create", [], Config)),
     _ = quorate_ct:start_member(Context, C),
-    receive {'DOWN', Ref, _, _, Reason} -> ?assertEqual(normal, Reason) end,
     ?assertMatch(#{<<"kind">> := <<"incremental">>}, backup("create", [], Config)),
     [ok = quorate_ct:kill_member(Context, M) || M <- [A, B, C]],
     %% A member that has not applied its log doesn't know the version.

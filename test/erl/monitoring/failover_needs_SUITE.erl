@@ -19,7 +19,7 @@ all() -> [{group, connections}, {group, others}].
 groups() ->
     [{connections, [parallel], [the_database_refuses_new_connections, two_workers_are_cut_apart,
                                 manual_connections_are_left_alone]},
-     {others, [parallel], [a_label_on_one_worker, two_of_three_new_members, standbys_fill_a_member,
+     {others, [parallel], [a_label_on_one_worker, standbys_fill_a_member,
                            other_tables_fill, a_collector_hangs, a_scheduler_goes_offline]}].
 
 init_per_testcase(Case, Config) -> [{site, ct_site:open(Case, kind(Case))} | Config].
@@ -30,7 +30,6 @@ end_per_testcase(Case, Config) ->
 kind(the_database_refuses_new_connections) -> #{store => postgres};
 kind(two_workers_are_cut_apart) -> #{members => standalone};
 kind(manual_connections_are_left_alone) -> #{members => standalone};
-kind(two_of_three_new_members) -> #{members => standalone};
 kind(_) -> #{}.
 
 %% Connections
@@ -96,15 +95,6 @@ a_label_on_one_worker(Config) ->
     ?assertMatch({0, _}, gate(Site, B, "tolerance", 60)),
     Label(B),
     ?awaitMatch([], note_details(Site, B, label_on_one_worker)).
-
-two_of_three_new_members(Config) ->
-    #{context := Context, members := [First, Second, Third]} = Site = ?config(site, Config),
-    [quorate_ct:start_member(Context, Member) || Member <- [First, Second]],
-    A = #{name => "a"},
-    ?awaitMatch([{<<"qc@", _/binary>>, <<"version 1 of ", _/binary>>}],
-                note_details(Site, A, version_waiting)),
-    _ = quorate_ct:start_member(Context, Third),
-    ?awaitMatch([], note_details(Site, A, version_waiting)).
 
 standbys_fill_a_member(Config) ->
     {Site, [Node]} = start(Config, ["a"], [{settings, #{requests_max => 100}}]),
