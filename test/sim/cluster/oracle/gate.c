@@ -66,8 +66,8 @@ static void read_disks(void)
              ROLE_VOTER) == 0) {
             continue;
         }
-        stale =
-            replicas_find_stale(node, host, question.moment, question.asked_ms);
+        stale = replicas_find_stale(oracle_newest_beside(node), host,
+                                    question.moment, question.asked_ms);
         if (stale != NULL) {
             world_fail("gate passes without evidence", "%s passes, but %s",
                        question.member->name, stale);

@@ -21,6 +21,8 @@
 void oracle_started(struct host *host);
 void oracle_watch(struct host *host); /* after each turn */
 void oracle_logged(const struct host *host, const char *event);
+/* Returns the member that has applied the most, which may be this one. */
+const struct node *oracle_newest_beside(const struct node *node);
 void oracle_stopped(const struct host *host); /* by SIGTERM */
 void oracle_exits(const struct host *host);   /* before it is closed */
 /* Returns the highest index that any member has applied. */

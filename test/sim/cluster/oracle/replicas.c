@@ -175,7 +175,8 @@ void replicas_follow_log(const struct node *node)
     for (size_t id = 0; id < id_count(); id++) {
         struct replica_set set;
 
-        if (are_evicted_moving ||
+        /* A restore gives each state new replicas, as a move does. */
+        if (world.is_restoring || are_evicted_moving ||
             (registry->replica_sets.moving > 0 && find_set(node, id, &set) &&
              set.next != NULL)) {
             moved_ms[id] = NEVER;

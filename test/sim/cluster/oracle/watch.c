@@ -241,8 +241,7 @@ void oracle_stopped(const struct host *host)
     }
 }
 
-/* Returns the member that has applied the most. */
-static const struct node *newest_beside(const struct node *node)
+const struct node *oracle_newest_beside(const struct node *node)
 {
     FOREACH_MEMBER_HOST (each) {
         if (each->node != NULL && consensus_applied_epoch(each->node) >
@@ -271,7 +270,7 @@ void oracle_exits(const struct host *host)
         process->is_last) {
         return;
     }
-    dependent = replicas_find_dependent(newest_beside(node), host);
+    dependent = replicas_find_dependent(oracle_newest_beside(node), host);
     if (dependent != NULL) {
         world_fail("leaver takes a state along", "%s", dependent);
     }
