@@ -200,6 +200,9 @@ try dropped_write_counts_as_stored "$unhealed|gate" node/states/shared/send.c \
         if (dropped[done->ticket % 64].ticket == done->ticket) {
             unconfirmed_answered(node, dropped[done->ticket % 64].to, done->ticket);
         }'
+pins='workers=3 members=4 duration_ms=20000 ids=24 sandboxes=12 rf=0 evicts=0 store_queue=4'
+try pass_repeats_its_burst "$unhealed" node/states/repair/catch_up.c \
+    'up->current > check->current' false
 pins='workers=0 members=3 duration_ms=20000 holders=8 rf=0 store_queue=4 unconfirmed=1 slow_disks=100'
 try overflow_is_forgotten "$unhealed|gate" node/states/replicator/unconfirmed.c \
     $'unconfirmed_doubt(node, peer);\n        missed->has_overflowed = true;' ''

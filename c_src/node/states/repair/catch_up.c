@@ -46,6 +46,7 @@ struct check {
     enum step step;
     uint32_t *counter;         /* of the checks with the same cause */
     uint64_t until_ms;         /* the end of its wait for a move; 0: none */
+    uint64_t current;          /* of the pass, when it last asked */
     uint64_t created_epoch;    /* of the sandbox */
     struct state_stamp wanted; /* the version that this replica needs */
     struct bytes key;          /* after this structure */
@@ -164,6 +165,14 @@ static void answered(struct node *node, struct states_task *task,
         finish_absent(node, check);
         return;
     }
+    /* A busy store may serve only some of the queries. If the others failed the
+     * pass, the next one would ask them all together again. */
+    if (done->rv == ERR_TIMEOUT && check->step != STEP_REPAIR &&
+        up->current > check->current) {
+        list_remove(&check->link);
+        list_append(&up->ready, &check->link);
+        return;
+    }
     if (done->rv != 0) {
         finish(node, check, false);
         return;
@@ -249,6 +258,7 @@ static void ask(struct node *node, struct check *check)
         finish(node, check, false);
         return;
     }
+    check->current = up->current;
     list_append(&up->asked, &check->link);
     up->asking++;
     up->repairing += read.is_repair;
