@@ -54,13 +54,13 @@ who_only_joins_says_so(_) ->
                  lines(#{stray => true, is_listed => false}, [])).
 
 what_keeps_two_clusters_apart_is_named(_) ->
-    Mine = #{cluster => <<"1">>, version => 3, quorum => true},
+    Mine = #{cluster => <<"1">>, version => 9, quorum => true},
     Theirs = Mine#{cluster := <<"2">>},
     ?assertEqual([], lines(Mine, [{b, Theirs}, {c, Mine#{quorum := false}}])),
     [begin
          [{warning, Line}] = lines(maps:merge(Mine, Here), [{b, maps:merge(Theirs, There)}]),
          ?assertNotEqual(nomatch, string:find(Line, Text))
-     end || {Here, There, Text} <- [{#{}, #{version => 2}, "3 here and 2 there"},
+     end || {Here, There, Text} <- [{#{}, #{version => 8}, "9 here and 8 there"},
                                     {#{}, #{quorum => false}, "other cluster has no majority"},
                                     {#{quorum => false}, #{}, "this node has no majority"}]].
 
