@@ -238,7 +238,8 @@ on_another_release(Config) ->
     Ebin = Dir ++ "/quorate/ebin",
     Node = quorate_ct:node(?config(context, Config), filename:basename(Root),
                            #{prefix => Prefix, ebin => Ebin}),
-    _ = on(Node, fun() -> [recompile(File) || File <- filelib:wildcard(Ebin ++ "/*.beam")] end),
+    Beams = filelib:wildcard(Ebin ++ "/*.beam") -- filelib:wildcard(Ebin ++ "/Elixir.*"),
+    _ = on(Node, fun() -> [recompile(File) || File <- Beams] end),
     try on(attach(Config, Node, []), fun() ->
         {Listener, Port} = listen(),
         Id = atom_to_binary(node()),
@@ -266,7 +267,7 @@ on_another_release(Config) ->
         file:del_dir_r(Root ++ Dir)
     end.
 
-%% A later release doesn't load all that ours has compiled.
+%% A later release doesn't load all that ours has compiled. Its node has no Elixir.
 recompile(File) ->
     Module = list_to_atom(filename:basename(File, ".beam")),
     case code:ensure_loaded(Module) of
