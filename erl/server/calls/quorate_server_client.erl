@@ -292,6 +292,9 @@ failed(not_in_memory, Call) ->
 %% creation supplies the missing specification.
 failed({start_failed, entry_lost}, Call) ->
     create(Call);
+%% The lookup was refused, as during a restore, so the request has not been sent.
+failed(busy, Call) ->
+    unless_late(busy, Call);
 failed(not_sent, #call{meta = Meta} = Call) when ?IS_REPEATED(Meta) ->
     again(timeout, timed_out(Call));
 failed(not_sent, Call) ->

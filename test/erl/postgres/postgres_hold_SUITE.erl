@@ -81,12 +81,14 @@ a_rename_is_logged_once(Config) ->
 rows_without_a_name(Config) ->
     Old = start(Config, "old", [{cluster, shop}]),
     Box = fill(Old, before),
+    ok = ct_database:stop(Old), % since each beat stores the name
     sql(Config, "DELETE FROM quorate.names"),
     New = start(Config, "new", [{cluster, blog}, ?ADOPTS]),
     await_status(New, held, "has no name"),
     ok = ask(New, store_manager, start_empty, []),
-    _ = [fill(Node, later) || Node <- [Old, New]],
-    ok = ct_nodes:kept(restart(Old, []), Box),
+    _ = fill(New, later),
+    ok = ct_nodes:kept(ct_nodes:run_application(Old, []), Box),
+    _ = fill(Old, later),
     await(named, fun() -> sql(Config, "SELECT count(*) FROM quorate.names") =:= <<"2">> end),
     await_status(replace(Config, New, [{cluster, wiki}]), ready).
 

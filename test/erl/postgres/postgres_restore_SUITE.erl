@@ -17,7 +17,8 @@ suite() -> [{timetrap, {seconds, 120}}].
 all() ->
     [nobody_is_charged_twice, a_pending_cutoff_survives_a_takeover, accept_counts_its_losses,
      a_final_backup_and_a_merge_wait_for_the_hold, a_damaged_entry_is_a_lost_state,
-     a_hold_ends_beside_a_damaged_record, the_timers_of_a_tree_are_held].
+     a_hold_ends_beside_a_damaged_record, the_timers_of_a_tree_are_held,
+     a_call_waits_for_the_adoption].
 
 init_per_testcase(Case, Config) -> ct_database:open(Case, Config).
 
@@ -67,6 +68,20 @@ nobody_is_charged_twice(Config) ->
      || Args <- [["discard", "--kind", "message"], ["release", "ct_billing/1"], ["discard"]]],
     ?awaitMatch([[], [], []], work(Node, [1, 2, 3])),
     ?assertEqual({[charge], [1, 2, 4, 5]}, {on(Node, fun() -> call(1, notes) end), charged(Dir)}).
+
+%% Until then the members answer `busy', also to the lookup of the server.
+a_call_waits_for_the_adoption(Config) ->
+    Node = start(Config, "a", []),
+    Old = cluster(Node),
+    ok = on(Node, fun() -> call(1, [charge_job(path(Config, ""))]) end),
+    Awaits = [{cluster, other}, {settings, #{await_restore => true}}],
+    await_status(replace(Config, Node, Awaits), ready),
+    Test = self(),
+    Call = fun() -> quorate_server:call({ct_billing, 1}, notes, 30000) end,
+    _ = spawn_link(fun() -> Test ! {answer, on(Node, Call)} end),
+    receive {answer, Early} -> ct:fail({too_early, Early}) after 1000 -> ok end,
+    {0, _} = command(Config, Node, ["store", "adopt", "--cluster", Old, "--force"]),
+    receive {answer, Answer} -> ?assertEqual({ok, []}, Answer) end.
 
 %% The running tree starts before its row has the cutoff, and the sleeping one after a takeover.
 the_timers_of_a_tree_are_held(Config) ->
