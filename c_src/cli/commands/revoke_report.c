@@ -209,8 +209,8 @@ static bool tell_links(const struct report *report)
     static const char *const texts[] = {
         [CLOSED] = "is closed",
         [OPEN] = "is still open; stop that node, or revoke that certificate",
-        [UNKNOWN] = "could not be checked; repeat this command at a member "
-                    "with a valid certificate"};
+        [UNKNOWN] = ("could not be checked; repeat this command at a member "
+                     "with a valid certificate")};
     bool is_open = false;
 
     if (!term_is_list(rows_of(&report->before, "links"))) {
