@@ -128,22 +128,19 @@ terminate(_, #state{child = Child}) ->
 %% child. The helper outlives both.
 stop(Child) when node(Child) =:= node() ->
     Noted = quorate_descendants:note(Child),
-    {_, Monitor} = spawn_monitor(fun() ->
+    Helper = spawn(fun() ->
         true = group_leader(whereis(init), self()),
-        ok = await_down(erlang:monitor(process, Child)),
+        ok = quorate_descendants:await_exit(Child, infinity),
         quorate_descendants:stop_noted(Noted, ?TERMINATE_MS)
     end),
     ok = shut_down(Child),
-    await_down(Monitor);
+    quorate_descendants:await_exit(Helper, infinity);
 stop(Child) ->
     shut_down(Child).
 
 shut_down(Child) ->
-    Monitor = erlang:monitor(process, Child),
     true = exit(Child, shutdown),
-    await_down(Monitor).
-
-await_down(Monitor) -> receive {'DOWN', Monitor, process, _, _} -> ok end.
+    quorate_descendants:await_exit(Child, infinity).
 
 %% That process answers or exits only after it has ended what its child has left.
 await_cleanup(undefined) ->

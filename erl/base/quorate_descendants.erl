@@ -20,7 +20,7 @@
 
 -include("servers/quorate_server_marks.hrl").
 
--export([stop/2, find/1, note/1, has_programs/1, stop_noted/2, grace_ms/0]).
+-export([stop/2, find/1, note/1, has_programs/1, stop_noted/2, grace_ms/0, await_exit/2]).
 -export([kill_sandboxes/2, sweep_sandboxes/2, kill_urgently/2]).
 -export([attach/0, mark/1, spare_port/1, signal_remote_links/0, is_alone/0, linked_tasks/0]).
 -export([is_server/1, orphans/1]).
@@ -83,6 +83,16 @@ stop_noted({Pids, Programs}, Ms) ->
 %% @doc Returns the `grace' of a graceful end.
 -spec grace_ms() -> pos_integer().
 grace_ms() -> ?GRACE_MS.
+
+%% @doc Waits for the exit of a process, if there is one.
+-spec await_exit(pid() | none, timeout()) -> ok | timeout.
+await_exit(none, _) ->
+    ok;
+await_exit(Pid, Timeout) ->
+    Monitor = erlang:monitor(process, Pid),
+    receive {'DOWN', Monitor, process, _, _} -> ok
+    after Timeout -> true = erlang:demonitor(Monitor, [flush]), timeout
+    end.
 
 %% Sandboxes
 
@@ -210,14 +220,6 @@ ends_itself(_, _) ->
     false.
 
 await_exits(Pids) -> lists:foreach(fun(Pid) -> ok = await_exit(Pid, infinity) end, Pids).
-
-await_exit(none, _) ->
-    ok;
-await_exit(Pid, Timeout) ->
-    Monitor = erlang:monitor(process, Pid),
-    receive {'DOWN', Monitor, process, _, _} -> ok
-    after Timeout -> true = erlang:demonitor(Monitor, [flush]), timeout
-    end.
 
 %% Waiting for the suspension would wait for the end of a dirty NIF, such as the read of a file. The
 %% process gets this signal before the request for its links.

@@ -169,12 +169,12 @@ end_function(_, #state{is_alone = true}) ->
     ok;
 end_function(_, #state{call = #{runner := Runner}, held_until = undefined}) ->
     true = exit(Runner, kill),
-    await_exit(Runner, infinity);
+    quorate_descendants:await_exit(Runner, infinity);
 end_function(returned, #state{call = #{tag := Tag, runner := Runner}} = State) ->
     ok = quorate_descendants:stop([Runner], #{spare => Runner, mark => self(),
                                               grace => grace_ms(returned, State)}),
     Runner ! {Tag, exit},
-    await_exit(Runner, infinity);
+    quorate_descendants:await_exit(Runner, infinity);
 end_function(Outcome, #state{call = #{runner := Runner}} = State) ->
     quorate_descendants:stop([Runner], #{mark => self(), grace => grace_ms(Outcome, State)}).
 
@@ -194,11 +194,8 @@ give_back(#state{call = #{id := Id}, renewer = Renewer, epoch = Epoch} = State) 
 
 %% Those that are left exit with this process.
 await_renewers(Renewers, Until) ->
-    lists:foreach(fun(Pid) -> await_exit(Pid, quorate_deadline:left(Until)) end, Renewers).
-
-await_exit(Pid, Timeout) ->
-    Monitor = erlang:monitor(process, Pid),
-    receive {'DOWN', Monitor, process, _, _} -> ok after Timeout -> ok end.
+    lists:foreach(fun(Pid) -> quorate_descendants:await_exit(Pid, quorate_deadline:left(Until)) end,
+                  Renewers).
 
 %% A caller that exits has its own reasons, unless the stop of the node has ended it.
 log_cut(_, #state{held_until = undefined}) ->
