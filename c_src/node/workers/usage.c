@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * While a worker is hot, asks it for its heaviest sandboxes, and the other
- * workers for their size.  */
+ * workers for their size. */
 #include "node/scheduling/hot_workers.h"
 #include "node/workers/internal.h"
 
