@@ -181,12 +181,14 @@ defmodule Quorate do
   Creates a sandbox and waits until it runs.
 
   The start function in `spec` gets the `t:context/0` as an extra last argument. So `{MyApp.Cart,
-  arg}` usually calls `MyApp.Cart.start_link(arg, context)`.
+  arg}` usually calls `MyApp.Cart.start_link(arg, context)`. If that function is exported only without
+  the context, as in an ordinary supervisor or server, the sandbox is a tree; see `Quorate.Tree`.
 
   ## Options
 
-    * `:tree` - runs an ordinary supervisor or server, without a context, and restores its
-      processes; see `Quorate.Tree`.
+    * `:tree` - `true`, or the [options of a tree](tree-details.md#options), makes it a tree even if
+      the start function could take a context. An isolated tree needs this option. With `false`,
+      `checkpoint: :manual` or a checkpoint callback, the sandbox is never a tree.
     * `:checkpoint` - `[interval: ms, callback: {module, function}]`, both optional. Saves the
       state every `:interval` (30,000) ms if it has changed. Or `:manual`: the sandbox saves every
       change itself with `replicate_state/1`, and may still sleep and move.
@@ -411,8 +413,9 @@ defmodule Quorate do
   `:spec` replaces the specification from the next start or restart on. A sandbox that has failed
   or is in backoff is started at once, unless it is quarantined.
 
-  `:tree` replaces the options of a [tree](trees.md). A sandbox with default checkpoints restarts as
-  a tree with its state, or stays as it is after `{:badarg, {:tree, why}}`.
+  `:tree` replaces the options of a [tree](trees.md), but keeps `:wake_for_timers` if you omit it. A
+  sandbox with default checkpoints restarts as a tree with its state, or stays as it is after
+  `{:badarg, {:tree, why}}`.
 
       iex> Quorate.change_sandbox("nobody", priority: 7)
       {:error, :not_found}

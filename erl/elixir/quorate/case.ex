@@ -36,7 +36,7 @@ defmodule Quorate.Case do
 
   For a tree, `sleep!/2`, `crash!/2` and `move!/2` take its `Quorate.Supervisor` and its id there, as
   in `sleep!(Game.Rooms, 7)`, or `Quorate.Tree` and the id of its sandbox. They raise if a part of
-  the tree isn't carried. A durable tree sleeps only once its tasks have ended, so interrupt those
+  the tree isn't carried. A tree sleeps only once its tasks have ended, so interrupt those
   with `crash!/2`. After `init`, a tree's servers have the test that started it in `$callers`,
   where Mox and Ecto's sandbox look. Tests share the ids of trees, so async tests need their own.
 

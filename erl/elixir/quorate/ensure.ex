@@ -4,7 +4,7 @@ defmodule Quorate.Ensure do
   Starts a sandbox while your application boots.
 
       children = [
-        {Quorate.Ensure, id: "scores", child: Scores, tree: [durable: true]},
+        {Quorate.Ensure, id: "scores", child: Scores, tree: true},
         {Quorate.Ensure, supervisor: Game.Rooms, child: {Game.Room, "lobby"}}
       ]
 

@@ -40,7 +40,7 @@ defmodule Quorate.Supervisor do
   `Quorate.Tree.Registry`. Start both on every node, the registry first:
 
       {Quorate.Tree.Registry, keys: :unique, name: Game.Names, prefix: "room:"},
-      {Quorate.Supervisor, name: Game.Rooms, registry: Game.Names, tree: [durable: true]}
+      {Quorate.Supervisor, name: Game.Rooms, registry: Game.Names}
 
   `start_child(Game.Rooms, {Game.Room, 7})` then starts the sandbox `"room:7"`, whose child id is
   `"7"`. The `:id` in the specification is ignored.
@@ -50,8 +50,8 @@ defmodule Quorate.Supervisor do
     * `:prefix` - by default the registry's. All sandboxes whose ids begin with it are children,
       however they were created. Pass it if the registry has none, because its keys or its
       `:sandbox_id` give whole ids. `start_link/1` raises if it overlaps with another supervisor's.
-    * `:tree` - by default `[durable: true]`. An existing tree keeps its options until
-      `Quorate.change_sandbox/2`.
+    * `:tree` - the [options of the trees](tree-details.md#options). An existing tree keeps its
+      options until `Quorate.change_sandbox/2`.
 
   These rules then take precedence over the rest of this page:
 
@@ -72,6 +72,9 @@ defmodule Quorate.Supervisor do
     * Listings wake no child, and sleeping children count as `:active`. If over 1,000 children
       sleep, `which_children/1` starts no process for them, and lists `:undefined`. Prefer
       `child_ids/1`.
+    * Listings confirm the running children with their nodes, in one request for each node, so they
+      omit a child that has just ended. They wait up to a second for a node that doesn't answer, and
+      then list its children.
     * A node that has never started the supervisor doesn't know its prefix. There listings and
       lookups return `{:error, {:not_started, remedy}}`, and the `:via` name raises.
 
@@ -88,18 +91,20 @@ defmodule Quorate.Supervisor do
       cache.
     * Since a majority has to record it, an exit shows a moment later in lists, counts and lookups.
       `start_child/3` waits for that, and returns no pid that it knows to be dead.
-    * The start function gets the context (id, epoch, state, version) as an extra last argument,
-      unless the supervisor has `context: false` or `tree: true`.
+    * The start function gets the context (id, epoch, state, version) as an extra last argument.
+      If it takes no such argument, the child is a [tree](trees.md), as it is with `tree: true`, or
+      with `context: false` and automatic checkpoints. `context: false` alone omits the argument,
+      and saves nothing.
     * `terminate_child/2` **deletes the state**. There are no stopped children, and no
       `restart_child` or `delete_child`.
     * In OTP, a failed start leaves nothing. Here the child stays after its five attempts until it
       is terminated, because it may already have a state.
     * In OTP, a start function may return `:ignore`. Here that is a failed start, because a child
       needs a process.
-    * `restart: :permanent` is the default here too, although `Quorate.create_sandbox/3` defaults to
-      `:transient`. A `:transient` child is restarted after a failed call, and [after `:shutdown`
-      while its node stops](lifecycle.md#when-a-sandbox-is-deleted), because it hasn't finished, and
-      would lose its state.
+    * `restart: :permanent` is the default here too, unlike in `Quorate.create_sandbox/3`. A
+      `:transient` child is restarted after a failed call or a linked process's `:shutdown`, because
+      it hasn't finished. [Only a child that finishes](lifecycle.md#when-a-sandbox-is-deleted) loses
+      its state, even if it is `:temporary`.
     * An unfinished `:temporary` child starts again after a deployment, a move or a failover; see
       below.
     * A child that uses up its restarts, by default 3 in 5 s, moves to another worker. The
