@@ -2,6 +2,6 @@
 import Config
 
 # If a lost node interrupts the task that closes a room, the table's timer starts another.
-config :quorate, defaults: "0.13", tree_accepts: %{Game.Table => [:interrupted_work]}
+config :quorate, tree_accepts: %{Game.Table => [:interrupted_work]}
 
 if config_env() == :test, do: config(:quorate, local_keys: true)

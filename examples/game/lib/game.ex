@@ -8,8 +8,7 @@ defmodule Game do
   def children do
     [
       {Registry, keys: :unique, name: Game.Names, prefix: "room:", sandbox_id: &elem(&1, 0)},
-      {DynamicSupervisor,
-       name: Game.Rooms, registry: Game.Names, key: &{elem(&1, 0), :room}, tree: [durable: true]}
+      {DynamicSupervisor, name: Game.Rooms, registry: Game.Names, key: &{elem(&1, 0), :room}}
     ]
   end
 

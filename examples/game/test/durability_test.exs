@@ -18,8 +18,8 @@ defmodule Game.DurabilityTest do
       Chat.say(room, "ann", "hello")
     end
 
-    assert {:ok, %{not_carried: [], warnings: [], advice: []}} =
-             Quorate.Tree.check({Game.Room, {room, think_ms: 20_000}}, [durable: true], play)
+    assert {:ok, %{not_carried: [], hints: []}} =
+             Quorate.Tree.check({Game.Room, {room, think_ms: 20_000}}, [], play)
   end
 
   test "a move, the chat and the bot's thinking outlive a crash", %{room: room} do

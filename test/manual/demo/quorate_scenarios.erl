@@ -10,7 +10,7 @@
 
 -define(WAIT_MS, 60000).
 -define(PATIENT, #{timeout => ?WAIT_MS}).
--define(DURABLE, #{tree => #{durable => true}, timeout => ?WAIT_MS}).
+-define(AS_TREE, #{tree => true, timeout => ?WAIT_MS}).
 
 -spec main([string()]) -> no_return().
 main(Arguments) -> quorate_demo:play(Arguments, fun story/1).
@@ -146,7 +146,7 @@ silent_failure(#{members := [_, _, Q3], workers := [W1, W2, _]}) ->
     say("~n== 4. A start fails, and its creator tells nobody", []),
     say("   w1 creates Cy's tree with a wrong argument, and ignores the result.", []),
     Spec = {session_sup, start_link, ["cy"]},
-    _ = call({W1, quorate, create_sandbox, [cy, Spec, ?DURABLE]}),
+    _ = call({W1, quorate, create_sandbox, [cy, Spec, ?AS_TREE]}),
     {error, {start_failed, Reason}} = show(items(W2, cy)),
     claim("a caller on host 2 gets the reason", mentions(Reason, "function_clause")),
     Health = show_when({Q3, health_checker, perform_health_check, []},
@@ -224,9 +224,9 @@ create(Member, User) -> create(Member, User, #{}).
 
 create(Member, User, Options) ->
     {Member, quorate, create_sandbox,
-     [User, {session_sup, User}, maps:merge(?DURABLE, Options)]}.
+     [User, {session_sup, User}, maps:merge(?AS_TREE, Options)]}.
 
-%% A durable tree saves before it replies.
+%% A tree saves before it replies.
 save(Worker, Child, Request) -> {Worker, quorate, call, [Child, Request, ?PATIENT]}.
 
 items(Worker, User) -> {Worker, quorate, call, [{User, cart}, items, ?PATIENT]}.
