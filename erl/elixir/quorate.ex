@@ -181,8 +181,8 @@ defmodule Quorate do
   Creates a sandbox and waits until it runs.
 
   The start function in `spec` gets the `t:context/0` as an extra last argument. So `{MyApp.Cart,
-  arg}` usually calls `MyApp.Cart.start_link(arg, context)`. If that function is exported only without
-  the context, as in an ordinary supervisor or server, the sandbox is a tree; see `Quorate.Tree`.
+  arg}` usually calls `MyApp.Cart.start_link(arg, context)`. If that function is exported only
+  without the context, as in an ordinary supervisor or server, the sandbox is a `Quorate.Tree`.
 
   ## Options
 
@@ -314,10 +314,11 @@ defmodule Quorate do
   Other errors: `:not_found`, `{:start_failed, reason}`, `:no_capacity`, `:unreachable`.
   The last argument is a timeout, or the options `:timeout` and `:traceparent`.
 
-  `{id, child}` calls a child of a [tree](trees.md), once its state is restored. With `save: true`
-  the reply comes only when the call's changes are saved. Further errors: `:no_child`, `:ambiguous`,
-  and those of `Quorate.Tree.run/3`. A saved call that is still unanswered 5 s after its timeout
-  rolls the tree back, including other callers' unsaved changes.
+  `{id, child}` calls a child of a [tree](trees.md), once its state is restored. A tree's reply
+  comes only when the call's changes are saved, unless you pass `save: false`. Further errors:
+  `:no_child`, `:ambiguous`, and those of `Quorate.Tree.run/3`. A saved call that is still
+  unanswered a minute after its timeout rolls the tree back, including other callers' unsaved
+  changes.
 
       iex> {:ok, _} = Quorate.create_sandbox("grace", {MyApp.Counter, 41})
       iex> Quorate.call("grace", :next)
