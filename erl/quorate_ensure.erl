@@ -3,7 +3,7 @@
 %%
 %% ```
 %%   Scores = #{id => "scores", child => {scores, start_link, []},
-%%              options => #{tree => #{durable => true}}},
+%%              options => #{tree => true}},
 %%   Lobby = #{supervisor => rooms, child => #{start => {room, start_link, [lobby]}}},
 %%   {ok, {#{}, [quorate_ensure:child_spec(Scores), quorate_ensure:child_spec(Lobby)]}}.
 %% '''

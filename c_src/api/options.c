@@ -323,7 +323,8 @@ int arguments_options(struct bytes raw, struct api_request *request,
     }
     /* One that exists may have checkpoints already. A tree gets them. */
     if (rv == 0 && request->sleeps && request->type != API_CHANGE_SANDBOX &&
-        !request->has_tree && !term_has(raw, "checkpoint")) {
+        !request->has_tree && term_atom(request->spec).size == 0 &&
+        !term_has(raw, "checkpoint")) {
         return arguments_fail(reason, "no_checkpoint");
     }
     /* Its virtual machine ends with the lease. */

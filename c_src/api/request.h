@@ -223,6 +223,9 @@ struct etf_spans;
  * for the argument `what`, ERR_MALFORMED or ERR_LIMIT. Returns ERR_BADARG. */
 int api_fail_term(int err, const char *what, struct buf *error_reason);
 
+/* Returns whether a request needs api_wrap_tree(). */
+bool api_creates_tree(const struct api_request *request);
+
 /* Appends the arguments of a creation without its option `tree`, and with what
  * follows from it. Errors: as api_decode(), or those of the buffer. */
 [[nodiscard]] int api_wrap_tree(const struct api_request *request,

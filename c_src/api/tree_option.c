@@ -12,14 +12,8 @@ int arguments_tree(struct bytes raw, struct api_request *request,
     struct tree_spec tree = {0};
     struct bytes key;
     int rv = tree_spec_set_options(&tree, raw, &key);
-    const char *contradiction = rv == 0 ? tree_spec_contradiction(&tree) : NULL;
 
     request->has_tree = true;
-    if (contradiction != NULL) {
-        return arguments_fail(
-            term_tagged(term_tagged(reason, "tree"), "contradicts_durable"),
-            contradiction);
-    }
     if (rv == 0 || term_is(raw, "false")) {
         return 0;
     }
@@ -34,13 +28,21 @@ int arguments_tree(struct bytes raw, struct api_request *request,
     return ERR_BADARG;
 }
 
+/* A module alone can't be started with a context. */
+bool api_creates_tree(const struct api_request *request)
+{
+    return request->type != API_CHANGE_SANDBOX &&
+           (request->has_tree || (term_atom(request->spec).size > 0 &&
+                                  !term_has(request->options, "isolation")));
+}
+
 static int put_wrapped(const struct api_request *request, struct buf *args,
                        struct buf *reason)
 {
     struct tree_spec tree = {0};
     const char *why = tree_spec_set_child(&tree, request->spec);
     struct bytes key;
-    int rv;
+    int rv = 0;
 
     if (!tree_spec_allows_checkpoint(
             term_get(request->options, "checkpoint"))) {
@@ -49,7 +51,10 @@ static int put_wrapped(const struct api_request *request, struct buf *args,
     if (why != NULL) {
         return arguments_fail(term_tagged(reason, "tree"), why);
     }
-    rv = tree_spec_set_options(&tree, term_get(request->options, "tree"), &key);
+    if (request->has_tree) {
+        rv = tree_spec_set_options(&tree, term_get(request->options, "tree"),
+                                   &key);
+    }
     tree_spec_put(args, &tree);
     return rv;
 }
@@ -78,8 +83,7 @@ int api_wrap_tree(const struct api_request *request, struct buf *args,
     if (is_tree && !term_has(request->options, "checkpoint")) {
         (void)pair_map(&options, "checkpoint");
     }
-    if (tree_spec_needs_timers(term_get(request->options, "tree")) &&
-        !term_has(request->options, "timers")) {
+    if (is_tree && !term_has(request->options, "timers")) {
         pair_bool(&options, "timers", true);
     }
     etf_put_nil(args);

@@ -36,13 +36,28 @@ static void read_keys(struct bytes spec, struct tree_spec *tree)
     tree->type = term_get(spec, "type");
 }
 
-static void read_adopt(struct bytes stored, struct tree_spec *tree)
+static bool is_option(struct bytes rule_key, const char *name)
 {
-    struct bytes adopts = term_untag(stored, "durable");
+    return term_is(term_at(rule_key, 0), "$quorate_option") &&
+           term_is(term_at(rule_key, 1), name);
+}
 
-    tree->is_durable = adopts.size > 0;
-    if (!term_is(adopts, "false")) {
-        tree->adopt = tree->is_durable ? adopts : stored;
+/* A tree without the mark `durable` in `adopt` has never woken unasked. */
+static void read_stored(struct bytes options, struct tree_spec *tree)
+{
+    static const uint8_t never[] = {119, 5, 'f', 'a', 'l', 's', 'e'};
+    struct bytes adopt = term_get(options, "adopt");
+    struct bytes marked = term_untag(adopt, "durable");
+    struct term_iterator rules = term_keywords(tree->children);
+
+    tree->adopts = term_is(adopt, "true") || term_is(marked, "true");
+    if (marked.size == 0) {
+        tree->wakes = bytes_of(never, sizeof(never));
+    }
+    while (term_next(&rules)) {
+        if (is_option(rules.key, "wake_for_timers")) {
+            tree->wakes = term_at(rules.key, 2);
+        }
     }
 }
 
@@ -64,7 +79,7 @@ bool tree_spec_read(struct bytes stored, struct tree_spec *ret_tree)
                            .children = term_get(arguments[1], "children"),
                            .context = term_get(arguments[1], "context"),
                            .resets = term_get(arguments[1], "resets")};
-    read_adopt(term_get(arguments[1], "adopt"), ret_tree);
+    read_stored(arguments[1], ret_tree);
     read_keys(spec, ret_tree);
     return true;
 }
@@ -74,13 +89,6 @@ bool tree_spec_is(struct bytes stored)
     struct tree_spec tree;
 
     return tree_spec_read(stored, &tree);
-}
-
-bool tree_spec_is_durable(struct bytes stored)
-{
-    struct tree_spec tree;
-
-    return tree_spec_read(stored, &tree) && tree.is_durable;
 }
 
 struct bytes tree_spec_module(const struct tree_spec *tree)
@@ -149,6 +157,12 @@ static int read_children(struct bytes raw, void *tree)
     return rules.error;
 }
 
+static int read_wakes(struct bytes raw, void *tree)
+{
+    ((struct tree_spec *)tree)->wakes = raw;
+    return TERM_MATCH(raw, AS_WORD(NULL, "true", "false"));
+}
+
 static int read_save_calls(struct bytes raw, void *unused)
 {
     struct bytes module;
@@ -167,9 +181,9 @@ int tree_spec_set_options(struct tree_spec *tree, struct bytes given,
     const struct term_key keys[] = {
         {"on_restart", AS_CALL(read_on_restart, tree)},
         {"children", AS_CALL(read_children, tree)},
-        {"durable", AS_BOOL(&tree->is_durable)},
+        {"durable", IS_ATOM("true")},
         {"carry", AS_WORD(NULL, "all", "state")},
-        {"wake_for_timers", AS_WORD(NULL, "true", "false")},
+        {"wake_for_timers", AS_CALL(read_wakes, tree)},
         {"save_calls", AS_CALL(read_save_calls, NULL)},
     };
 
@@ -186,30 +200,6 @@ bool tree_spec_allows_checkpoint(struct bytes checkpoint)
 
     return !term_is(checkpoint, "manual") &&
            (callback.size == 0 || term_is(callback, "get_state"));
-}
-
-static bool is_given(struct bytes given, const char *key, const char *value)
-{
-    struct term_iterator options = term_keywords(given);
-
-    while (term_next(&options)) {
-        if (term_is(options.key, key)) {
-            return term_is(options.value, value);
-        }
-    }
-    return false;
-}
-
-bool tree_spec_needs_timers(struct bytes given)
-{
-    return is_given(given, "wake_for_timers", "true") ||
-           is_given(given, "durable", "true");
-}
-
-const char *tree_spec_contradiction(const struct tree_spec *tree)
-{
-    return tree->is_durable && is_given(tree->given, "carry", "state") ? "carry"
-                                                                       : NULL;
 }
 
 /* Only a worker can look into a module for its start function. */
@@ -240,39 +230,56 @@ static void put_present(struct term_map *map, const char *key,
     }
 }
 
-/* Advances to the next option that 0.9.0 is to ignore. */
-static bool next_later_option(struct term_iterator *options)
+static void put_option(struct buf *rules, struct term_value key,
+                       struct bytes value)
 {
-    while (term_next(options)) {
-        if (!term_is(options->key, "on_restart") &&
-            !term_is(options->key, "durable") &&
-            !term_is(options->key, "children")) {
+    TERM_PUT_TUPLE(term_cons(rules),
+                   OF_TUPLE(OF_ATOM("$quorate_option"), key, OF_RAW(value)),
+                   OF_ATOM("keep"));
+}
+
+static bool is_later_option(struct bytes key)
+{
+    return term_is(key, "carry") || term_is(key, "save_calls");
+}
+
+static bool has_later_option(struct term_iterator options)
+{
+    while (term_next(&options)) {
+        if (is_later_option(options.key)) {
             return true;
         }
     }
     return false;
 }
 
-/* With later options the rules become a list, in which a key may repeat. */
+/* Other options are stored among the rules, which then become a list. */
 static void put_children(struct term_map *map, const struct tree_spec *tree)
 {
     struct term_iterator options = term_keywords(tree->given);
     struct term_iterator rules = term_keywords(tree->children);
     struct buf *out;
 
-    if (!next_later_option(&options)) {
+    if (tree->wakes.size == 0 && !has_later_option(options)) {
         put_present(map, "children", tree->children);
         return;
     }
     out = pair_key(map, "children");
-    do {
-        TERM_PUT_TUPLE(term_cons(out),
-                       OF_TUPLE(OF_ATOM("$quorate_option"), OF_RAW(options.key),
-                                OF_RAW(options.value)),
-                       OF_ATOM("keep"));
-    } while (next_later_option(&options));
+    if (tree->wakes.size > 0) {
+        put_option(out, (struct term_value)OF_ATOM("wake_for_timers"),
+                   tree->wakes);
+    }
+    while (term_next(&options)) {
+        if (is_later_option(options.key)) {
+            put_option(out, (struct term_value)OF_RAW(options.key),
+                       options.value);
+        }
+    }
     while (term_next(&rules)) {
-        TERM_PUT_TUPLE(term_cons(out), OF_RAW(rules.key), OF_RAW(rules.value));
+        if (!is_option(rules.key, "wake_for_timers")) {
+            TERM_PUT_TUPLE(term_cons(out), OF_RAW(rules.key),
+                           OF_RAW(rules.value));
+        }
     }
     etf_put_nil(out);
 }
@@ -293,12 +300,8 @@ void tree_spec_put(struct buf *stored, const struct tree_spec *tree)
     put_present(&options, "on_restart", tree->on_restart);
     put_children(&options, tree);
     put_present(&options, "context", tree->context);
-    if (tree->is_durable) {
-        TERM_PUT_TUPLE(pair_key(&options, "adopt"), OF_ATOM("durable"),
-                       OF_BOOL(tree->adopt.size > 0));
-    } else {
-        put_present(&options, "adopt", tree->adopt);
-    }
+    TERM_PUT_TUPLE(pair_key(&options, "adopt"), OF_ATOM("durable"),
+                   OF_BOOL(tree->adopts));
     put_present(&options, "resets", tree->resets);
     etf_put_nil(stored);
 }

@@ -25,19 +25,17 @@ struct tree_spec {
     /* The option `tree`, if it replaces the stored options. Its other keys are
      * stored among `children`, where 0.9.0 ignores them. */
     struct bytes given;
-    /* Stored as `adopt => {durable, Adopts}`. Earlier workers refuse that
-     * value, and earlier members keep it. */
-    bool is_durable;
+    /* The stored `wake_for_timers`, which stays unless `given` has it. */
+    struct bytes wakes;
     /* The library's options. */
     struct bytes context;
-    struct bytes adopt;
+    bool adopts; /* stored as `adopt => {durable, Adopts}` */
     struct bytes resets;
 };
 
 /* Reads a stored specification, which may be isolated. False: it is no tree. */
 bool tree_spec_read(struct bytes stored, struct tree_spec *ret_tree);
 bool tree_spec_is(struct bytes stored);
-bool tree_spec_is_durable(struct bytes stored);
 
 /* Returns the name of the user's module; empty: not recognized. */
 struct bytes tree_spec_module(const struct tree_spec *tree);
@@ -48,20 +46,14 @@ const char *tree_spec_set_child(struct tree_spec *tree, struct bytes spec);
 
 /* Replaces the user's options by those of `true`, a map or a list. ERR_BADARG;
  * ERR_NOT_FOUND: an unknown key. `ret_key` gets the raw key, if one is wrong.
- * An omitted `durable` stays as it is. */
+ */
 [[nodiscard]] int tree_spec_set_options(struct tree_spec *tree,
                                         struct bytes given,
                                         struct bytes *ret_key);
 
-/* Returns the key of a new option that contradicts `durable`, or NULL. */
-const char *tree_spec_contradiction(const struct tree_spec *tree);
-
 /* Returns whether the option `checkpoint` is absent, or has the default
  * callback. */
 bool tree_spec_allows_checkpoint(struct bytes checkpoint);
-
-/* Returns whether the option `tree` implies the option `timers`. */
-bool tree_spec_needs_timers(struct bytes given);
 
 void tree_spec_put(struct buf *stored, const struct tree_spec *tree);
 

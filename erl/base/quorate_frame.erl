@@ -37,7 +37,7 @@
                  | {outbox, outbox_request()}
                  | {time, quorate_clock:kind(), UnixMs :: integer()}
                  | {tree, changed | crashed | call_failed | root_exited | message_set_aside
-                          | blocked | {code_change_skipped | init_skipped, binary()}
+                          | blocked | {init_skipped, binary()}
                           | {hint, binary(), quorate_tree_config:hint(), binary(), binary(),
                              binary()}
                           | {hint_cleared, binary(), quorate_tree_config:hint()}
@@ -161,11 +161,9 @@ is_message({tree, {NotCarried, SetAside, LeftOut, Wake, Timer}}, _) ->
         andalso ?IS_NAME(Timer)
         andalso (Wake =:= never orelse Wake =:= awake
                  orelse is_integer(Wake) andalso Wake > 0 andalso Wake < 1 bsl 62);
-is_message({tree, {code_change_skipped, Text}}, _) -> ?IS_NAME(Text);
 is_message({tree, {init_skipped, Text}}, _) -> ?IS_NAME(Text);
-is_message({tree, {hint, Name, Reason, Code, Short, Message, IsNew}}, Tail) ->
+is_message({tree, {hint, Name, Reason, Code, Short, Message}}, Tail) ->
     is_message({tree, {hint_cleared, Name, Reason}}, Tail) andalso ?IS_NAME(Code)
-        andalso is_boolean(IsNew)
         andalso ?IS_NAME(Short) andalso is_binary(Message) andalso byte_size(Message) =< 4096;
 is_message({tree, {hint_cleared, Name, Reason}}, _) ->
     ?IS_NAME(Name) andalso lists:member(Reason, quorate_tree_config:all_hints());

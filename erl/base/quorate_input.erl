@@ -5,12 +5,13 @@
 %% passed on unchanged, and is refused where it is checked.
 -module(quorate_input).
 
--export([id/1, options/1, map/1, timeout/1, check_start/1, explain_start/2, server_options/1]).
+-export([id/1, options/1, map/1, timeout/1, server_options/1]).
+-export([check_start/1, check_tree_start/1, explain_start/2]).
 
 %% The longest deadline that a member accepts.
 -define(TIMEOUT_MAX_MS, 3600000).
 -define(NEEDS_CONTEXT, "a sandbox's start function takes the context (id, epoch, state, version) "
-                       "as an extra last argument. To run it unchanged, add the option tree: true").
+                       "as an extra last argument. To run it unchanged, use the option tree: true").
 
 %% @doc Converts an integer id to its decimal digits.
 -spec id(Id) -> Id | binary() when Id :: term().
@@ -46,14 +47,21 @@ timeout(Timeout) -> Timeout.
 -spec check_start({module(), atom(), [term()]}) -> ok | {error, {start_failed, term()}}.
 check_start({quorate_tree, start_link, [Start, #{context := true}]}) ->
     check_start(Start);
-check_start({quorate_tree, start_link, [{Module, Function, Args}, _]})
+check_start({quorate_tree, start_link, [{Module, Function, Args} = Start, _]})
   when is_atom(Module), is_atom(Function), length(Args) >= 0 ->
-    check_arity(Module, Function, length(Args), length(Args) + 1,
-                "with tree: true, the start function gets no context");
+    check_tree_start(Start);
 check_start({Module, Function, Args}) when length(Args) >= 0 ->
-    check_arity(Module, Function, length(Args) + 1, length(Args), ?NEEDS_CONTEXT);
+    check_arity(Module, Function, length(Args) + 1, length(Args),
+                ?NEEDS_CONTEXT ++ ". Nothing was created");
 check_start(_) ->
     ok.
+
+%% @doc As {@link check_start/1}, for the root of a tree.
+-spec check_tree_start({module(), atom(), [term()]}) -> ok | {error, {start_failed, term()}}.
+check_tree_start({Module, Function, Args}) ->
+    check_arity(Module, Function, length(Args), length(Args) + 1,
+                "the start function of a tree gets no context. If it takes one, pass {Module, "
+                "Function, Args} without the option tree").
 
 %% @doc Adds the same hint to the stack of a start that has failed for lack of that argument. The
 %% callers are left out, because members store only a short reason.
@@ -91,7 +99,7 @@ check_arity(Module, Function, Arity, Mistaken, Advice) ->
                  orelse (Function =:= start_link andalso erlang:module_loaded(Module))) of
         true ->
             %% As the reason of a start that was tried.
-            Hint = hint(Module, Function, Arity, Advice ++ ". Nothing was created"),
+            Hint = hint(Module, Function, Arity, Advice),
             Frame = {Module, Function, Arity, [{hint, Hint}]},
             {error, {start_failed, {error, undef, [Frame]}}};
         false ->

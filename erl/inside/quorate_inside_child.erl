@@ -6,7 +6,8 @@
 
 -export([init/1]).
 
--record(parent, {child :: pid(),
+-record(parent, {since = start :: quorate_checkpoint:since(),
+                 child :: pid(),
                  spec :: quorate_spec:child(),
                  options :: map(),
                  freeze = none :: quorate_freeze:freeze() | none,
@@ -92,7 +93,7 @@ started(Other) -> exit({bad_return, Other}).
 loop(#parent{child = Child, options = Options} = Parent) ->
     receive
         {quorate_inside, Order} -> loop(order(Order, Parent));
-        {'EXIT', Child, Reason} -> finish(own_end(Reason, Parent));
+        {'EXIT', Child, Reason} -> finish(Reason);
         _ -> loop(Parent)
     after case Options of
               #{sleep_after := Ms} when is_integer(Ms) -> min(Ms div 4, ?LOOK_MAX_MS);
@@ -110,10 +111,13 @@ order(resume, Parent) ->
     resume(Parent);
 order({checkpoint, Number, Timers}, Before) ->
     {Result, Parent} = read(look(Before)),
+    _ = element(1, Result) =:= ok andalso has_restarts(Parent) andalso finish(child_restarted),
     ok = quorate_inside:checkpointed(Number, Timers, Result),
     Parent#parent{reductions = reductions(Parent)};
-order({options, Options}, Parent) ->
+order({options, Options}, #parent{options = #{checkpoint := #{}}} = Parent) ->
     Parent#parent{options = Options};
+order({options, Options}, Parent) ->
+    Parent#parent{options = Options, since = quorate_checkpoint:from_now()};
 order(stop, #parent{options = #{checkpoint := #{}}} = Parent) ->
     stop(withdraw(Parent));
 order(stop, Parent) ->
@@ -171,17 +175,25 @@ read(#parent{child = Child, options = #{checkpoint := #{callback := {M, F}}}} = 
     Running = resume(Before),
     Result = bounded(fun() -> M:F(Child) end),
     {Result, case Before#parent.freeze of none -> Running; _ -> suspend(Running) end};
-read(#parent{child = Child, freeze = none} = Parent) ->
-    {bounded(fun() -> quorate_checkpoint:take(Child, ?READ_MS) end), Parent};
-read(#parent{child = Child} = Parent) ->
+read(Parent) ->
     Until = quorate_deadline:in(?READ_MS),
+    {bounded(fun() -> quorate_checkpoint:read(tree(Parent, Until), Until) end), Parent}.
+
+tree(#parent{child = Child, freeze = none}, Until) ->
+    quorate_checkpoint:tree(Child, Until);
+tree(#parent{child = Child}, Until) ->
     Call = fun(Pid, Request, _) -> quorate_freeze:call(Pid, Request, Until) end,
-    {bounded(fun() ->
-                     quorate_checkpoint:read(case quorate_checkpoint:tree(Child, Call, Until) of
-                                                 Kind when is_atom(Kind) -> {server, Child};
-                                                 Tree -> Tree
-                                             end, Until)
-             end), Parent}.
+    case quorate_checkpoint:tree(Child, Call, Until) of
+        Kind when is_atom(Kind) -> {server, Child};
+        Tree -> Tree
+    end.
+
+%% A restarted child has its first state, which must not replace the saved one.
+has_restarts(#parent{child = Child, since = Since} = Parent) ->
+    Until = quorate_deadline:in(?READ_MS),
+    Look = fun() -> quorate_checkpoint:restarted(tree(Parent, Until), Since, Until) end,
+    quorate_process_kind:of_process(Child) =:= supervisor
+        andalso quorate_bounded:run(Look, ?READ_MS, []) =/= {ok, []}.
 
 bounded(Read) ->
     case quorate_bounded:run(fun() -> encode(Read) end, ?READ_MS, [spare_links]) of
@@ -226,12 +238,6 @@ after_signal(Reason, #parent{spec = #{start := {Module, _, _}, restart := Restar
         true -> Reason;
         false -> shutdown
     end.
-
-%% The worker doesn't know that the child is a supervisor, which has given up.
-own_end(shutdown, #parent{spec = #{is_untyped := true, restart := unless_stopped}}) ->
-    reached_max_restart_intensity;
-own_end(Reason, _) ->
-    Reason.
 
 -spec finish(term()) -> no_return().
 finish(Reason) ->

@@ -19,11 +19,14 @@
 
 -export([take/2, can_suspend/1]).
 -export([tree/2, tree/3, servers/1, omitted/1, read/2, read_wrapper/2, with_probe/3]).
+-export([from_now/0, restarted/3]).
 
--export_type([tree/0]).
+-export_type([tree/0, since/0]).
 
 -type tree() :: {server | wrapper, pid()} | {named | nameless, pid(), [{Id :: term(), tree()}]}
               | task | plain | restarting.
+
+-type since() :: start | (MonotonicSeconds :: integer()).
 
 -type call() :: fun((Supervisor :: pid(), Request :: term(), Ms :: timeout()) -> term()).
 
@@ -109,7 +112,30 @@ with_probe(Server, Probe, Read) ->
     after erase(?MODULE)
     end.
 
+%% @private Supervisors note their restarts in whole seconds.
+-spec from_now() -> since().
+from_now() -> erlang:monotonic_time(second) + 1.
+
+%% @private Returns the supervisors that have restarted a child, which then has its first state.
+-spec restarted(tree(), since(), Until :: integer()) -> [pid()].
+restarted({_, Pid, Children}, Since, Until) ->
+    Get = fun() -> restarts(sys:get_state(Pid, quorate_deadline:left(Until))) end,
+    Own = [At || At <- unless_ended(Pid, Get), Since =:= start orelse At >= Since],
+    [Pid || Own =/= []] ++ [Each || {_, Tree} <- Children, Each <- restarted(Tree, Since, Until)];
+restarted(_, _, _) ->
+    [].
+
 %% Internals
+
+%% In a supervisor's record they follow the intensity and the period, in all releases of OTP.
+restarts(#{restarts := Times}) -> Times;
+restarts(State) when is_tuple(State) -> after_limit(tuple_to_list(State));
+restarts(_) -> [].
+
+after_limit([Max, Period, Times | _]) when is_integer(Max), is_integer(Period), is_list(Times) ->
+    Times;
+after_limit([_ | Fields]) -> after_limit(Fields);
+after_limit([]) -> [].
 
 supervisor(Pid, Call, Until) ->
     Listed = Call(Pid, which_children, quorate_deadline:left(Until)),

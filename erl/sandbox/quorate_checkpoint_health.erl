@@ -53,14 +53,14 @@ failed(Id, Epoch, Reason) ->
 succeeded(Id) ->
     delete(?FAILING, Id).
 
-%% @doc Notes whether a durable tree has a child that can't be carried. Its checkpoints are still
+%% @doc Notes whether a tree has a child that can't be carried. Its checkpoints are still
 %% written, but count as failing, because they lack that child's changes.
 -spec cannot_save(quorate:id(), boolean()) -> ok.
 cannot_save(Id, false) ->
     delete(?NOT_CARRIED, Id);
 cannot_save(Id, true) ->
     _ = is_new(?NOT_CARRIED, Id, not_carried) andalso
-        logger:warning("quorate: durable tree ~ts: checkpoint failed for a child that can't be "
+        logger:warning("quorate: tree ~ts: checkpoint failed for a child that can't be "
                        "carried, so its calls fail; Quorate.Tree.info/1 names the remedy",
                        [quorate_log:text(Id)]),
     quorate_deployment_table:count(Id, failed_checkpoints).

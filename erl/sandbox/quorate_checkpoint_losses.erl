@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc Finds and reports the state that a plain sandbox loses although its checkpoints succeed.
+%% @doc Finds and reports the state that a sandbox loses although its checkpoints succeed.
 %% The member makes the note `checkpoints_lose_state' of it.
 -module(quorate_checkpoint_losses).
 
@@ -8,7 +8,7 @@
 
 -export_type([cause/0, loss/0]).
 
--type cause() :: no_context | restarted | servers | table.
+-type cause() :: no_context | servers | table.
 -type loss() :: {cause(), Path :: [term()]}.
 
 %% @doc Returns what the servers of a tree have besides their states. Sends them no message.
@@ -35,7 +35,6 @@ report(Id, Causes) ->
 %% Internals
 
 text(no_context) -> "context: false ignores the saved state";
-text(restarted) -> "a supervisor has restarted a child with its first arguments";
 text(servers) -> "linked servers outside the supervision tree aren't saved";
 text(table) -> "the rows of an ETS table aren't saved".
 

@@ -6,7 +6,7 @@
 %% first waits for its turn at {@link quorate_throttle}. While a tree keeps the saver waiting for a
 %% slow callback, others get that turn, and the saver takes a new one before it encodes the state.
 %%
-%% A durable tree reports its changes. Its next checkpoint is then due once `pause' has passed since
+%% A tree reports its changes. Its next checkpoint is then due once `pause' has passed since
 %% the start of the last one, and is repeated until it succeeds.
 %%
 %% {@link quorate_writer} orders checkpoints and explicit writes. A checkpoint is skipped only
@@ -14,7 +14,7 @@
 %% write has begun since.
 -module(quorate_checkpoint_scheduler).
 
--export([new/2, configure/2, take_over/2, is_automatic/1, has_callback/1]).
+-export([new/2, configure/2, take_over/2, is_automatic/1, has_callback/1, reads/3]).
 -export([handle/4, request/4, cancel/2, follow/2, started/1, add_losses/2]).
 -export([start_final/4, is_in_callback/1, final/2, take/2, acknowledged/3]).
 -export([changed/1, blocked/1]).
@@ -50,6 +50,7 @@
          save_ms = ?SAVE_MS :: pos_integer(),
          saved :: saved(),                       % the last checkpoint
          losses = [] :: [quorate_checkpoint_losses:cause()], % reported since the child started
+         since = start :: quorate_checkpoint:since(), % restarts before it undo nothing saved
          served = [] :: [waiter()],              % wait for the running saver
          waiting = [] :: [waiter()]}).           % came too late for the running saver
 
@@ -65,14 +66,13 @@ configure(Config, #checkpoints{config = Config} = Checkpoints) ->
 configure(Config, #checkpoints{id = Id, timer = Timer} = Checkpoints) ->
     _ = is_reference(Timer) andalso erlang:cancel_timer(Timer),
     ok = quorate_checkpoint_health:configured(Id, is_map(Config)),
-    %% No checkpoint can find an earlier restart.
-    Lasting = [restarted || is_map(Config), restarted <- Checkpoints#checkpoints.losses],
-    schedule(keep_losses(Lasting, Checkpoints#checkpoints{config = Config, timer = undefined,
-                                                          saved = undefined})).
+    Changed = (renew_since(Checkpoints))#checkpoints{config = Config, timer = undefined,
+                                                     saved = undefined},
+    schedule(without_losses(Changed)).
 
 %% @doc Notes that the child has started with its saved state.
 -spec started(checkpoints()) -> checkpoints().
-started(Checkpoints) -> keep_losses([], Checkpoints).
+started(Checkpoints) -> without_losses(Checkpoints#checkpoints{since = start}).
 
 %% @doc Reports each cause once, if Quorate takes the checkpoints.
 -spec add_losses([quorate_checkpoint_losses:loss()], checkpoints()) -> checkpoints().
@@ -91,7 +91,7 @@ add_losses(Losses, #checkpoints{id = Id, epoch = Epoch, losses = Known} = Checkp
 -spec take_over(quorate:epoch(), checkpoints()) -> checkpoints().
 take_over(Epoch, #checkpoints{id = Id, losses = Causes} = Checkpoints) ->
     ok = quorate_checkpoint_losses:report(Id, Causes),
-    Checkpoints#checkpoints{epoch = Epoch, saved = undefined}.
+    (renew_since(Checkpoints))#checkpoints{epoch = Epoch, saved = undefined}.
 
 %% @doc Returns whether Quorate saves the state. A provisional sandbox has no replicas yet.
 -spec is_automatic(checkpoints()) -> boolean().
@@ -101,6 +101,13 @@ is_automatic(#checkpoints{config = Config, epoch = Epoch}) ->
 -spec has_callback(checkpoints()) -> boolean().
 has_callback(#checkpoints{config = #{callback := {_, _}}}) -> true;
 has_callback(_) -> false.
+
+%% @doc Returns whether checkpoints may read the children of a supervisor. One that has exited has
+%% given up, or belongs to an earlier start.
+-spec reads(Supervisor :: pid(), Root :: pid(), checkpoints()) -> boolean().
+reads(Supervisor, Root, Checkpoints) ->
+    is_automatic(Checkpoints) andalso is_process_alive(Supervisor)
+        andalso (has_callback(Checkpoints) orelse is_supervised(Supervisor, Root)).
 
 %% @doc Handles a message to the sandbox's process. `Child' is undefined during a restart.
 -spec handle(term(), pid() | undefined, quorate_idleness:watch(), checkpoints()) ->
@@ -141,7 +148,7 @@ acknowledged(Id, {Epoch, Seq}, State) ->
         error -> ok
     end.
 
-%% @doc Tells the process of a sandbox that its durable tree has a change to save.
+%% @doc Tells the process of a sandbox that its tree has a change to save.
 -spec changed(quorate:id()) -> ok.
 changed(Id) -> tell(Id, changed).
 
@@ -238,12 +245,26 @@ tell(Id, Event) ->
 
 %% Internals: in the sandbox's process
 
-%% The next checkpoint finds the others again, if they remain.
-keep_losses(Kept, #checkpoints{losses = Kept} = Checkpoints) ->
+%% The next checkpoint finds them again, if they remain.
+without_losses(#checkpoints{losses = []} = Checkpoints) ->
     Checkpoints;
-keep_losses(Kept, #checkpoints{id = Id} = Checkpoints) ->
-    ok = quorate_checkpoint_losses:report(Id, Kept),
-    Checkpoints#checkpoints{losses = Kept, saved = undefined}.
+without_losses(#checkpoints{id = Id} = Checkpoints) ->
+    ok = quorate_checkpoint_losses:report(Id, []),
+    Checkpoints#checkpoints{losses = [], saved = undefined}.
+
+renew_since(Checkpoints) ->
+    case is_automatic(Checkpoints) of
+        true -> Checkpoints;
+        false -> Checkpoints#checkpoints{since = quorate_checkpoint:from_now()}
+    end.
+
+is_supervised(Pid, Root) ->
+    quorate_process_kind:of_process(Pid) =:= supervisor
+        andalso case process_info(Pid, parent) of
+                    _ when Pid =:= Root -> true;
+                    {parent, Parent} when node(Parent) =:= node() -> is_supervised(Parent, Root);
+                    _ -> false
+                end.
 
 schedule(#checkpoints{config = #{interval := Interval} = Config} = Checkpoints) ->
     Ms = case Checkpoints of
@@ -417,9 +438,15 @@ save(Child, Tree, Timeout, #checkpoints{id = Id} = Checkpoints) ->
     save(Child, Tree, Timeout, quorate_node_table:is_tree(Id), Checkpoints).
 
 save(Child, Tree, Timeout, MayPatch,
-     #checkpoints{id = Id, epoch = Epoch, config = Config, saved = Saved}) ->
+     #checkpoints{id = Id, epoch = Epoch, config = Config, saved = Saved, since = Since}) ->
     Mark = quorate_writer:mark(Id, Epoch),
-    Read = fun() -> ok = renew_turn(Id, 0), read(Child, Tree, Config, Timeout()) end,
+    Read = fun() ->
+                   ok = renew_turn(Id, 0),
+                   Listed = listed(Child, Tree, Timeout),
+                   Result = read(Child, Listed, Config, Timeout()),
+                   ok = check_restarts(Listed, {Id, Since}, Timeout),
+                   Result
+           end,
     try quorate_checkpoint_timers:read(Id, Timeout(), Read, fun() -> blocked(Id) end) of
         {{Value, Omitted, Acknowledged}, Timers} ->
             ok = renew_turn(Id, 0),
@@ -433,7 +460,7 @@ save(Child, Tree, Timeout, MayPatch,
                 true ->
                     case write(MayPatch, Mark, {Id, Epoch}, {Value, Timers}, Timeout) of
                         {ok, Written} ->
-                            ok = tell_durable_tree(Child, Tree, Value, {Epoch, Written}),
+                            ok = tell_tree(Child, Tree, Value, {Epoch, Written}),
                             {saved, {Written, Digest}, Omitted};
                         Other ->
                             Other
@@ -446,6 +473,20 @@ save(Child, Tree, Timeout, MayPatch,
         Class:Reason:Stack -> {error, {Class, Reason, lists:sublist(Stack, 3)}}
     end.
 
+listed(Child, unlisted, Timeout) -> quorate_checkpoint:tree(Child, quorate_deadline:in(Timeout()));
+listed(_, Tree, _) -> Tree.
+
+%% The notice of quorate_restart_watch may be late, and a debugger can prevent it.
+check_restarts(Tree, {Id, Since}, Timeout) ->
+    case quorate_checkpoint:restarted(Tree, Since, quorate_deadline:in(Timeout())) of
+        [] ->
+            ok;
+        [Supervisor | _] ->
+            _ = [Sandbox ! {child_restarted, Supervisor}
+                 || {ok, Sandbox, _} <- [quorate_node_table:sandbox(Id)]],
+            exit({restarting, Supervisor})
+    end.
+
 %% It has waited in the queue before, so it comes first. The sandbox kills a saver that is overdue.
 renew_turn(Id, Ms) ->
     receive
@@ -456,10 +497,10 @@ renew_turn(Id, Ms) ->
     end.
 
 %% Its next call then needs no write, unless it changes something.
-tell_durable_tree(Wrapper, unlisted, {'$quorate_tree' = Tag, 3, _} = Value, Version) ->
+tell_tree(Wrapper, unlisted, {'$quorate_tree' = Tag, 3, _} = Value, Version) ->
     Wrapper ! {Tag, {checkpointed, Value, Version}},
     ok;
-tell_durable_tree(_, _, _, _) ->
+tell_tree(_, _, _, _) ->
     ok.
 
 write(true, Mark, {Id, Epoch}, {Value, _} = Content, Timeout) ->

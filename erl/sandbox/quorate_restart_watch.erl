@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc Notices when a supervisor in a plain sandbox restarts a child, for deployments and for
-%% quorate_checkpoint_losses.
+%% @doc Notices when a supervisor restarts a child in a sandbox that is no tree, for deployments
+%% and for checkpoints.
 %%
 %% Supervisors count their restarts in a local function, `add_restart/1'. A meta trace of it reports
 %% those at any depth, whatever the log level. It sends the user's processes nothing, so it can

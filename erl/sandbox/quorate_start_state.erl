@@ -50,8 +50,10 @@ recover(Id, Epoch, Options, Timeout) ->
 
 %% @doc Returns what a start order says about the origin of a tree (quorate_tree_origin).
 -spec origin(Order :: map()) -> map().
-origin(#{origin := Origin} = Order) -> maps:merge(Origin, maps:with([cluster], Order));
-origin(#{}) -> #{}.
+origin(#{origin := Origin} = Order) ->
+    maps:merge(Origin, maps:with([cluster, follows_loss], Order));
+origin(#{}) ->
+    #{}.
 
 %% @doc After its restart, a node without a name gives the same pids to other processes.
 -spec vm() -> integer().

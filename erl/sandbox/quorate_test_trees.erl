@@ -52,7 +52,7 @@ hinted(Id, Hint) ->
 
 %% @doc Returns a message for each module in the trees that {@link created_in/1} lists.
 -spec hints(Scope :: binary()) -> [binary()].
-hints(Scope) -> messages(lists:filter(fun quorate_tree_hint_table:is_advice/1, open(Scope))).
+hints(Scope) -> messages(open(Scope)).
 
 %% @doc Returns true if hints weren't held before.
 -spec hold_hints() -> boolean().

@@ -63,6 +63,7 @@
          %% Dead pids, which stand for saved processes that don't run.
          absent = #{} :: #{quorate_tree:path() => pid()},
          interrupted = [] :: [quorate_tree_interrupted:report()], % work that no entry has
+         follows_loss = false :: boolean(),        % until its restore after a failover
          failed_starts = 0 :: 0 | 1,               % the root gave up while its children returned
          is_idle = true :: boolean(),              % the snapshot is not for a saved call
          is_part = false :: boolean(),             % only some processes (quorate_tree_incremental)

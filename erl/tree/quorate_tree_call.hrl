@@ -16,7 +16,7 @@
          %% The `stop' that it follows.
          saves_stop_of = none :: {Relay :: binary(), quorate_tree_relay_protocol:target()} | none,
          ms :: pos_integer(),
-         grace = quorate_tree_config:default_call_grace() :: pos_integer(),
+         grace = quorate_tree_config:handover_grace() :: pos_integer(),
          %% While a handover cuts it: the full grace, and the deadline with that.
          uncut = none :: {pos_integer(), quorate_deadline:deadline() | never} | none,
          process :: pid() | undefined,             % that is called, or runs the function

@@ -4,7 +4,7 @@
 %% `{?TAG, Request, IsSaved, Ms}' to the wrapper, which answers `{?TAG, Result}'. Nodes of other
 %% releases exchange these, so they must not change.
 %%
-%% A durable tree saves a request unless the caller has asked for `save => false'. Such a request
+%% A tree saves a request unless the caller has asked for `save => false'. Such a request
 %% travels as a call to the child `{?TAG, unsaved}'.
 -module(quorate_tree_client).
 

@@ -9,7 +9,7 @@
 %%   monitor, first_monitor   `message' is its tag; the latter was made when the process started
 %%   {lost, Reason}           it can't be carried; `message' is the `cause' at its beginning
 %%
-%% Only a durable tree carries a monitor or a lost wait that has a `detail':
+%% Only a server without an adapter carries a monitor or a lost wait that has a `detail':
 %%
 %%   of_work, request         a monitor with an alias, of a port or by a spawn; by `send_request'
 %%   #interval{}              `timer:send_interval'

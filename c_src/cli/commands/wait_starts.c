@@ -246,12 +246,6 @@ static void print_warnings(struct buf *line, struct bytes report)
                    "warning: {worker} has other code, which fails to start "
                    "saved states ({#count}), such as {id} with {reason}");
     }
-    TERM_FOREACH (skipped, term_get(review, "skipped")) {
-        print_line(line, skipped,
-                   "warning: trees on {worker} may run with unconverted states "
-                   "({#count}), such as {id}: {reason}. See "
-                   "`code_change_skipped` in `quorate health`");
-    }
 }
 
 void wait_starts_finish(struct wait_starts *starts, bool has_passed)

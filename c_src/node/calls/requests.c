@@ -389,8 +389,7 @@ static void start_call(struct node *node, struct link *link,
         handler_of(node, &request->api)->start == NULL) {
         rv = traces_remove_option(node, &request, &why);
     }
-    if (rv == 0 && request->api.has_tree &&
-        request->api.type != API_CHANGE_SANDBOX) {
+    if (rv == 0 && api_creates_tree(&request->api)) {
         rv = trees_wrap_creation(node, &request, &why);
     }
     if (rv == 0 &&

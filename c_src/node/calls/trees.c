@@ -3,12 +3,19 @@
  * the caller has asked. */
 #include "node/calls/internal.h"
 
-enum { WRAPPER_SIZE_MAX = 1024 }; /* with the id */
+enum {
+    WRAPPER_SIZE_MAX = 1024, /* with the id */
+    ARITY_WITH_OPTIONS = 3,
+};
 
 int trees_wrap_creation(struct node *node, struct request **request,
                         struct buf *why)
 {
-    struct request_source source = {.function = (*request)->api.function};
+    const struct api_function *called = (*request)->api.function;
+    struct request_source source = {
+        .function =
+            api_lookup(called->module, called->function, ARITY_WITH_OPTIONS),
+    };
     struct request *wrapped = NULL;
     struct buf args;
     int rv;

@@ -638,8 +638,8 @@
     SHARE(trees_not_converted, reported_trees, MEMBER, WARNING, 0,             \
           "A tree's state doesn't fit the loaded code: a module has got a "    \
           "lower `vsn`, or an appup has upgraded it without a new one.",       \
-          "After a downgrade a durable tree refuses calls, and a plain one "   \
-          "isn't saved until it restarts. After that appup, new code runs on " \
+          "After a downgrade the tree refuses calls. After that appup, new "   \
+          "code runs on "                                                      \
           "the old state.",                                                    \
           "Load code with a higher `vsn`. The setting `health_accepts` "       \
           "accepts an appup that needs no conversion.")                        \
@@ -675,9 +675,8 @@
     SHARE(timers_failing, reported_timers, MEMBER, WARNING, 0,                 \
           "A timer of a server or a tree has failed three times in a row, "    \
           "has stopped its process, or keeps finding its job hung.",           \
-          "A server repeats it after pauses of up to an hour, and so does "    \
-          "a tree with the setting `tree_retry_timers`. Other trees set "      \
-          "it aside.",                                                         \
+          "It is repeated after pauses of up to an hour. A tree sets aside "   \
+          "a timer that has stopped its process.",                             \
           "The log of the worker has the whole error. Fix `handle_timer`, "    \
           "cancel the timer, or delete the server. For a tree's timer "        \
           "that is set aside, call `Quorate.Tree.resend/2` or "                \
@@ -757,13 +756,6 @@
           "Its state is saved without that part, which is lost when the tree " \
           "moves, sleeps or restarts.",                                        \
           "The `hints` of `Quorate.Tree.info/1` name each child and remedy.")  \
-    SHARE(trees_not_durable, reported_trees, MEMBER, NOTE, 0,                  \
-          "A tree isn't durable, although its supervisor or "                  \
-          "`ensure_sandbox` asks for that.",                                   \
-          "It keeps its stored options, so a crash can undo answered calls.",  \
-          "Once all nodes run 0.11 or later, call "                            \
-          "`Quorate.change_sandbox(id, tree: [durable: true])` for each "      \
-          "existing tree.")                                                    \
     SHARE(tree_init_skipped, reported_trees, MEMBER, NOTE, 0,                  \
           "`Quorate.Tree.restoring?/0` was true for a child that then got "    \
           "no saved state.",                                                   \
@@ -771,10 +763,10 @@
           "Go back to the child's earlier id, or do that work with "           \
           "`Quorate.Tree.run/3`.")                                             \
     SHARE(tree_hints, reported_hints, MEMBER, NOTE, 0,                         \
-          "The code of a durable tree does something that a move, sleep or "   \
+          "The code of a tree does something that a move, sleep or "           \
           "a crash would break.",                                              \
           "The tree runs and is saved as usual.",                              \
-          "Make the change that the log and the `advice` of "                  \
+          "Make the change that the log and the `hints` of "                   \
           "`Quorate.Tree.info/1` name. If the code is harmless, accept the "   \
           "hint with the setting `tree_accepts`.")                             \
     SHARE(boot_starts_failing, reported_trees, MEMBER, NOTE, 0,                \
@@ -801,14 +793,6 @@
           "fix the code, and meanwhile keep any nodes with other code "        \
           "running. Earlier code can't load states that were saved with a "    \
           "higher `vsn`.")                                                     \
-    SHARE(code_change_skipped, reported_trees, MEMBER, NOTE, 0,                \
-          "A child has a new version, but only its adapter has converted its " \
-          "state.",                                                            \
-          "`code_change` gets only an unchanged adapter's value of the "       \
-          "state's shape.",                                                    \
-          "Define `converted_by/0` in the adapter. If its `restore/2` "        \
-          "hasn't converted the state, `Quorate.Tree.decode/1` shows the "     \
-          "earlier one as `unconverted`.")                                     \
     SHARE(steps_in_transactions, reported_servers, MEMBER, NOTE, 0,            \
           "A job has run a step inside `Repo.transaction`.",                   \
           "The step stays saved after a rollback, so its rows would be lost.", \
@@ -863,7 +847,7 @@
           "lost.",                                                             \
           "`without a final checkpoint` in the log of that worker has the "    \
           "ids. Shorten calls that take many seconds, or save important "      \
-          "changes with `replicate_state`, or in a tree with `save: true`.")   \
+          "changes with `replicate_state`.")                                   \
     CHECK(backup_failed, CLUSTER, WARNING, 0,                                  \
           "The last backup has failed, or lacks some states.",                 \
           "Earlier backups are intact.",                                       \

@@ -11,7 +11,6 @@
 #include "node/sandboxes/internal.h"
 #include "registry/isolation.h"
 #include "registry/options.h"
-#include "registry/tree_spec.h"
 
 void moving_answer(struct node *node, struct request *request,
                    struct sandbox *sandbox)
@@ -164,7 +163,7 @@ static int put_stored_options(struct bytes given, struct buf *options)
             etf_put_raw(options, pair.value);
         }
     }
-    if (tree_spec_needs_timers(term_get(given, "tree")) &&
+    if (term_has(given, "tree") && !term_is(term_get(given, "tree"), "false") &&
         !term_has(given, "timers")) {
         pair_bool(&map, "timers", true);
     }

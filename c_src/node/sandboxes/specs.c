@@ -107,21 +107,6 @@ static bool refuse(struct node *node, struct request *request,
     return false;
 }
 
-/* False: the request has been refused. */
-static bool check_durable(struct node *node, struct request *request,
-                          const struct sandbox *sandbox, struct bytes spec)
-{
-    static const char use_library[] =
-        "the state of a durable tree has to be converted; call "
-        "quorate:change_sandbox/2 on a node with the quorate application";
-
-    if (request->api.has_tree && !tree_spec_is_durable(spec) &&
-        tree_spec_is_durable(sandbox->spec)) {
-        return refuse(node, request, (struct term_value)OF_STRING(use_library));
-    }
-    return true;
-}
-
 bool specs_prepare(struct node *node, struct request *request, struct buf *spec)
 {
     static const char use_library[] =
@@ -150,12 +135,6 @@ bool specs_prepare(struct node *node, struct request *request, struct buf *spec)
     if (why != NULL) {
         return refuse(node, request, (struct term_value)OF_ATOM(why));
     }
-    why = is_tree ? tree_spec_contradiction(&tree) : NULL;
-    if (why != NULL) {
-        return refuse(node, request,
-                      (struct term_value)OF_TUPLE(
-                          OF_ATOM("contradicts_durable"), OF_ATOM(why)));
-    }
     if (buf_error(spec) == ERR_LIMIT) {
         request_badarg(node, request, "spec");
         return false;
@@ -164,10 +143,6 @@ bool specs_prepare(struct node *node, struct request *request, struct buf *spec)
         (spec->size > 0 && (is_tree || expected.size > 0) &&
          is_being_replaced(node, request))) {
         request_fail(node, request, ERR_BUSY);
-        return false;
-    }
-    if (sandbox != NULL && spec->size > 0 &&
-        !check_durable(node, request, sandbox, buf_bytes(spec))) {
         return false;
     }
     request->replaces_spec = spec->size > 0;

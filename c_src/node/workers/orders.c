@@ -94,19 +94,24 @@ static bool can_end_itself(const struct sandbox *sandbox)
     return registry_module_of(sandbox).size > 0;
 }
 
+static bool follows_loss(const struct node *node, const struct sandbox *sandbox)
+{
+    const struct sandbox_local *local = sandbox->user_data;
+
+    return !local->is_waking &&
+           (sandbox->was_lost || postgres_follows_crash(node));
+}
+
 /* Returns whether a server has to count this start (registry/troubles.h). */
 static bool may_have_killed_node(const struct node *node,
                                  const struct sandbox *sandbox)
 {
-    const struct sandbox_local *local = sandbox->user_data;
-
     if (!node->settings->quarantine || !postgres_limits_leases(node) ||
         sandbox->created_epoch == sandbox->epoch) {
         return false;
     }
     return trouble_unfinished_starts(sandbox->options) > 0 ||
-           (!local->is_waking &&
-            (sandbox->was_lost || postgres_follows_crash(node)));
+           follows_loss(node, sandbox);
 }
 
 /* By these a tree recognizes a state that comes from a backup, or from another
@@ -151,6 +156,10 @@ static void send_start(struct node *node, const struct agent *agent,
     }
     if (tree_spec_is(sandbox->spec)) {
         put_origin(node, sandbox, &map);
+        /* Its timers then wait for the calls that the failover has held up. */
+        if (follows_loss(node, sandbox)) {
+            pair_bool(&map, "follows_loss", true);
+        }
     }
     if (is_lost) {
         pair_bool(&map, "state_lost", true);

@@ -16,7 +16,7 @@
 
 -export([kind/1, hash/1, new/2, began/3, canceled/2, merge/2, stored/1, of_init/1]).
 -export([is_replaced/3, replaced/3, doubles_loop/3, fingerprint/1, chain/2]).
--export([succeeded/2, is_loop/2]).
+-export([is_loop/2]).
 
 -export_type([kind/0, history/0]).
 
@@ -102,13 +102,6 @@ is_replaced(Kind, Awaited, History) ->
                                  lists:member(Each, Awaited)
                                      orelse IsCanceled(Each) andalso is_loop(Each, History)
                          end, closure([Kind], History)).
-
-%% @doc Returns the kinds of `init' that have fired once, and are replaced only by their successors.
--spec succeeded(Awaited :: [kind()], history()) -> [kind()].
-succeeded(Awaited, History) ->
-    lists:usort([Kind || {Kind, _} <- maps:get(init, History, []), not lists:member(Kind, Awaited),
-                         not maps:get(Kind, part(canceled, History), false),
-                         not is_loop(Kind, History), is_replaced(Kind, Awaited, History)]).
 
 -spec is_loop(kind(), history()) -> boolean().
 is_loop(Kind, History) -> leads_to(Kind, Kind, History).

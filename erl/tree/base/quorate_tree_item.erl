@@ -10,7 +10,7 @@
 %%   {monitor | first_monitor, none, Ref | none, {Target, Tag}}
 %% '''
 %%
-%% quorate_tree_durable_read lists those of durable trees. The term is encoded in a reading, and
+%% quorate_tree_durable_read lists those of trees. The term is encoded in a reading, and
 %% packed in an entry, where a reference is encoded too.
 -module(quorate_tree_item).
 

@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc As quorate_tree_otp, for the internals on which only durable trees rely: how processes are
+%% @doc As quorate_tree_otp, for the internals of work and subscriptions: how processes are
 %% spawned, the server of the module `timer', sockets and native resources.
 -module(quorate_tree_runtime).
 

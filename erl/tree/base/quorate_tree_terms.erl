@@ -5,7 +5,7 @@
 %% compiled regular expressions.
 -module(quorate_tree_terms).
 
--export([handles/1, type/1, replace/2, take_from/3, mask/1, encode/1, shown/2]).
+-export([handles/1, type/1, replace/2, take_from/3, mask/1, encode/1, is_too_large/1, shown/2]).
 
 -export_type([place/0, type/0, encoded/0]).
 
@@ -91,6 +91,10 @@ encode(Term) ->
     catch
         throw:too_large -> {term_to_binary(#{}), [{state_too_large, [state]}], 0}
     end.
+
+%% @doc Such a state must not stay in the process dictionary, since whoever looks at that copies it.
+-spec is_too_large(encoded()) -> boolean().
+is_too_large({_, Handles, _}) -> lists:keymember(state_too_large, 1, Handles).
 
 %% @doc Returns the places of an encoded term's handles for the user. They end at the field of a
 %% struct whose `Inspect' may hide it, since the keys below may be secrets.

@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc What {@link quorate_tree:check/3} says about the rules of a durable tree.
+%% @doc What {@link quorate_tree:check/3} says about work, and about the timers of `init'.
 -module(quorate_tree_durable_losses).
 
 -export([add/3]).
@@ -31,7 +31,7 @@ named(Work) ->
     Work.
 
 replies(Pid) ->
-    case quorate_tree_replies:blocks_saves(quorate_tree_hook:replies(Pid), #{}) of
+    case quorate_tree_replies:has_deferred(quorate_tree_hook:replies(Pid)) of
         true -> [#{type => reply, name => <<>>, told => signal}];
         false -> []
     end.

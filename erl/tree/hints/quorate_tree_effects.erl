@@ -43,9 +43,8 @@
                   actors = #{} :: #{pid() => #actor{}},
                   causes = #{} :: #{Key :: term() => cause()}, % of messages, by their keys
                   held = [] :: [{Server :: pid(), quorate_tree_config:hint() | cure, term()}],
-                  told = [] :: [{module(), quorate_tree_config:hint(), IsNew :: boolean() | cured}],
+                  told = [] :: [{module(), quorate_tree_config:hint(), cured | found}],
                   risks = quorate_tree_risks:new() :: quorate_tree_risks:risks(),
-                  is_extended = false :: boolean(), % 0.12 would have ended the watch
                   is_complete = true :: boolean()}).
 
 -opaque effects() :: #effects{}.
@@ -66,13 +65,9 @@ of_crash(Pid, Module) ->
 
 %% @doc What a server has done is held until `started' names it, so fresh children get no hint.
 %% After `incomplete' events are missing.
--spec add(TraceMessage :: tuple() | {started, [{pid(), module(), atom()}]} | incomplete | extended
+-spec add(TraceMessage :: tuple() | {started, [{pid(), module(), atom()}]} | incomplete
           | {unmatched, [{pid(), module()}]}, effects()) ->
           {[quorate_tree_hints:verdict()], effects()}.
-add(extended, Effects) ->
-    {[], Effects#effects{is_extended = true}};
-add({trace_ts, _, extended, _}, Effects) ->
-    add(extended, Effects);
 add({unmatched, Children}, Effects) ->
     verdicts(lists:foldl(fun unmatched/2, Effects, Children));
 add(incomplete, Effects) ->
@@ -498,8 +493,7 @@ verdicts(#effects{held = Held, told = Told} = Effects) ->
     New = lists:uniq(fun subject/1,
                      [Verdict || {Pid, Reason, Evidence}
                                      <- lists:sort(fun(A, B) -> Rank(A) =< Rank(B) end, Ready),
-                                 Each <- verdict(Reason, Evidence, actor(Pid, Effects)),
-                                 Verdict <- [if_extended(Each, Effects)],
+                                 Verdict <- verdict(Reason, Evidence, actor(Pid, Effects)),
                                  not lists:member(subject(Verdict), Told)]),
     {New, Effects#effects{held = Waiting, told = lists:map(fun subject/1, New) ++ Told}}.
 
@@ -510,14 +504,8 @@ must_wait({Pid, Reason, _}, Effects) ->
 
 is_curable(Reason) -> lists:member(Reason, quorate_tree_hints:cured_by(any)).
 
-if_extended({Module, Reason, #{} = Evidence}, #effects{is_extended = true}) ->
-    {Module, Reason, Evidence#{is_new => true}};
-if_extended(Verdict, _) ->
-    Verdict.
-
 subject({_, _, cured} = Cure) -> Cure;
-subject({Module, Reason, Evidence}) ->
-    {Module, Reason, quorate_tree_hints:is_new(Reason, Evidence)}.
+subject({Module, Reason, _}) -> {Module, Reason, found}.
 
 verdict(cure, Cure, #actor{module = Module}) ->
     [{Module, Reason, cured} || Reason <- quorate_tree_hints:cured_by(Cure)];

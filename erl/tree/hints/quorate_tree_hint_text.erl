@@ -21,14 +21,14 @@
 %%   field    the keys in the state that lead to the value
 %%
 %% `after_start' has the messages that its start has asked for. `candidates' stands for
-%% `callback' if the trace can't tell. For `is_new' see quorate_tree_hints.
+%% `callback' if the trace can't tell.
 -type evidence() :: #{effect => effect(),
                       during => init | continue | event | message | task | sibling | start,
                       message => atom(), has_pid => boolean(),
                       guard => works | no_name | adapter | ignored, name => atom(),
                       field => [term()], callback => callback(), after_start => [callback()],
                       candidates => [callback()],
-                      place => {file:filename_all(), Lines :: [pos_integer()]}, is_new => true}.
+                      place => {file:filename_all(), Lines :: [pos_integer()]}}.
 %% `event' stands for the callbacks of a state machine. `module' is that of another server.
 -type callback() :: #{name := atom(), message => atom(), module => module()}.
 %% `To' is a registered name or a module, or else `undefined'.

@@ -140,7 +140,7 @@ unawaited(_, #{phase := after_start}) ->
     {cure, work};
 unawaited(Link, #{server := Pid}) ->
     case {Link, process_info(Pid, trap_exit)} of
-        {linked, {trap_exit, false}} -> {ignored_down, #{is_new => true}};
+        {linked, {trap_exit, false}} -> {ignored_down, #{}};
         _ -> work(task, work)
     end.
 
@@ -165,7 +165,7 @@ subscription(Kind, {Name, _} = Place, Caller, Pid) ->
 used({Kind, Pid, call, {?QUERY_MODULE, _, _} = Function, Now}, Context) ->
     used({Kind, Pid, call, Function, reads, Now}, Context);
 used({_, _, call, _, reads, _}, #{phase := start}) ->
-    [{state_from_database, #{effect => reads, is_new => true}}];
+    [{state_from_database, #{effect => reads}}];
 used({_, _, call, _, reads, _}, #{phase := after_start}) ->
     [{cure, read}];
 used({_, _, send, ?CALL(_, _), To, _}, #{phase := after_start}) ->

@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc Watches a durable tree for a while after one start, and reports what quorate_tree_effects
+%% @doc Watches a tree for a while after one start, and reports what quorate_tree_effects
 %% finds in its trace. The watcher is a child of the collector, so the tree never waits for it. See
 %% "Watched starts" in ../README.md.
 -module(quorate_tree_watcher).

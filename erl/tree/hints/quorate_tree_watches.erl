@@ -174,7 +174,6 @@ start({development, Code}, Pid, Run, #watches{long = Long} = Before) ->
     case length([Same || {Same, _} <- maps:values(Long), Same =:= Code]) < ?STARTS of
         true ->
             {Watcher, Watches} = spawn_watcher(Pid, Run, {?LONG_EVENTS_MAX, ?LONG_MS}, Before),
-            _ = erlang:send_after(?WATCH_MS, Watcher, extended),
             Watches#watches{long = Long#{Watcher => {Code, quorate_deadline:in(?WATCH_MS)}}};
         false ->
             start({local, Code}, Pid, Run, Before)
@@ -208,14 +207,9 @@ route({_, Pid, call, {Module, terminate, _}, crashed, _} = Event, Watches)
 route(_, Watches) ->
     Watches.
 
-pass_on(Event, Watcher, #watches{events_left = All, long = Long} = Watches) ->
-    Before = map_get(Watcher, All),
-    Usual = ?LONG_EVENTS_MAX - ?EVENTS_MAX,
-    case Before - 1 - quorate_tree_otp:words(Event) div ?EVENT_WORDS of
+pass_on(Event, Watcher, #watches{events_left = All} = Watches) ->
+    case map_get(Watcher, All) - 1 - quorate_tree_otp:words(Event) div ?EVENT_WORDS of
         Left when Left >= 0 ->
-            Time = element(tuple_size(Event), Event),
-            _ = is_map_key(Watcher, Long) andalso Before >= Usual andalso Left < Usual
-                andalso (Watcher ! {trace_ts, Watcher, extended, Time}),
             Watcher ! Event,
             Watches#watches{events_left = All#{Watcher := Left}};
         _ ->

@@ -100,6 +100,10 @@ handle({?TAG, {ask, _, Alias, {identity, Request}}}, Before) ->
     {Answer, Relay} = identity(Request, Before),
     Alias ! {Alias, Answer},
     Relay;
+handle({?TAG, {ask, _, Alias, has_mail}}, #relay{queue = Queue, sent = Sent} = Relay) ->
+    Alias ! {Alias, {ok, lists:any(fun(Mail) -> Mail#mail.action =/= find end,
+                                   Queue ++ maps:values(Sent))}},
+    Relay;
 handle({?TAG, {ask, _, Alias, stay}}, #relay{succession = retired} = Relay) ->
     Alias ! {Alias, {error, replaced}},
     Relay;

@@ -1,10 +1,9 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc Tells the wrapper what a server does between two readings. Only a durable tree acts on that,
-%% but a running tree may become one. These are the notices:
+%% @doc Tells the wrapper what a server does between two readings. These are the notices:
 %%
 %% ```
-%%   {handled, Stamp}           for the first message after a reading of a durable tree
+%%   {handled, Stamp}           for the first message after a reading of a tree
 %%   {replied, Stamp}           the same for a call that has got its reply, which may be a read
 %%   {deferred, Ref}            a callback has returned without its reply
 %%   {work, Stamps, Handles}    a reading has found new work, whose end will outdate it

@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc Lets the root of a durable tree tell that a new reading would equal its last one, without
+%% @doc Lets the root of a tree tell that a new reading would equal its last one, without
 %% encoding anything (quorate_tree_shortcut). It keeps a *baseline*: the terms that the last reading
 %% was made from, which share their memory with the server. This runs in that server.
 %%
@@ -34,7 +34,7 @@
 -spec add(Rule :: term(), Mode :: term(), State :: term()) -> quorate_tree_process:reading().
 add(Rule, Mode, State) ->
     _ = erase(?KEY),
-    case Mode =:= {durable, resting} andalso is_root() of
+    case Mode =:= resting andalso is_root() of
         true ->
             Ties = ties(),
             with_baseline(quorate_tree_process:read(Rule, Mode, State), Ties, State);
@@ -58,7 +58,7 @@ is_root() ->
     process_info(self(), parent) =:= {parent, (quorate_tree_waits_read:known())#known.wrapper}.
 
 with_baseline(Reading, Ties, State) ->
-    case is_simple(Reading) of
+    case is_simple(Reading) andalso not quorate_tree_terms:is_too_large(map_get(body, Reading)) of
         true -> keep(new(State, Reading), Ties, Reading);
         false -> Reading
     end.
@@ -164,7 +164,7 @@ has_no_mail() -> quorate_tree_mailbox:count() =:= 0.
 check(#baseline{check = none}, _) ->
     same;
 check(#baseline{check = {File, Last}} = Baseline, State) ->
-    case differences(Last, quorate_tree_process:read(carry, {durable, resting}, State)) of
+    case differences(Last, quorate_tree_process:read(carry, resting, State)) of
         [] -> same;
         Keys -> report(Keys, File, Baseline)
     end.

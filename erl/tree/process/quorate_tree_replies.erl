@@ -4,7 +4,7 @@
 %% saved call whose reply waits for another saved call keeps that call from being saved.
 -module(quorate_tree_replies).
 
--export([new/0, event/2, blocks_saves/2]).
+-export([new/0, event/2, has_deferred/1]).
 
 -export_type([replies/0]).
 
@@ -35,11 +35,7 @@ event(handled, {[{_, Request}], Deferred}) ->
 event(_, Replies) ->
     Replies.
 
-%% @doc Returns whether a server has deferred a request that `save_calls' doesn't exempt.
--spec blocks_saves(replies(), quorate_tree_spec:options()) -> boolean().
-blocks_saves({_, Deferred}, Given) ->
-    Options = maps:merge(#{save_calls => true}, Given),
-    lists:any(fun(Request) -> quorate_tree_relay_protocol:is_saved({call, Request}, Options) end,
-              Deferred);
-blocks_saves(unwatched, _) ->
-    false.
+%% @doc Returns whether a server has deferred a reply.
+-spec has_deferred(replies()) -> boolean().
+has_deferred({_, Deferred}) -> Deferred =/= [];
+has_deferred(unwatched) -> false.

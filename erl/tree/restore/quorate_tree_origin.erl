@@ -24,7 +24,7 @@
 -type origin() :: #{cluster => integer(), lineage => integer(), birth => integer(),
                     restored_at => integer(), vm => term(), is_back => boolean(),
                     restored => {atom(), integer()},              % the sandbox's option
-                    had_waits => true,                            % see quorate_tree_carry
+                    follows_loss => true,                         % of its last owner
                     timers_held => UnixMs :: integer()}. % see quorate_tree_hold
 
 %% @doc With `true' the result has to be written, since the next start may not know why.
@@ -32,7 +32,7 @@
           {MustWrite :: boolean(), quorate_tree_value:value()}.
 open({?TAG, Format, #{root := Root} = Stored}, Given, Options) ->
     Old = maps:get(origin, Stored, #{}),
-    New = maps:merge(Old, maps:remove(is_back, Given)),
+    New = maps:merge(Old, maps:without([is_back, follows_loss], Given)),
     Differs = fun(Key) -> is_map_key(Key, Old) andalso map_get(Key, Old) =/= map_get(Key, New) end,
     IsSuccessor = maps:get(lineage, Old, 0) =/= 0 andalso not Differs(lineage),
     IsElsewhere = Differs(restored_at) orelse Differs(cluster) andalso not IsSuccessor,

@@ -159,7 +159,7 @@ kept_timeouts(Running, Saved, {Name, _}, #{timeouts := OfInit, state_name := Fir
         not lists:keymember(Type, 1, Saved), is_tuple(Type) orelse Name =:= FirstName,
         {_, Message} <- [lists:keyfind(Type, 1, OfInit)]].
 
-%% Internals: the work of a durable tree
+%% Internals: interrupted work
 
 %% They follow the saved mail, which may have the results. Only now is `trap_exit' restored.
 add_signals(_, #resumed{work = []} = Resumed) ->

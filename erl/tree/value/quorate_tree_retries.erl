@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc The setting `tree_retry_timers'. A timer that keeps crashing its process gets a later
+%% @doc A timer that keeps crashing its process gets a later
 %% deadline instead of being set aside. It stays an ordinary timer of that process: it replaces the
 %% timer of the new `init', its reference cancels it, and any release can restore it.
 %%
@@ -32,7 +32,7 @@ key(Path, Entry, Item) ->
         none -> none
     end.
 
-%% @doc A snapshot may find the message of a timer in the mailbox. A durable tree knows which kinds
+%% @doc A snapshot may find the message of a timer in the mailbox. A tree knows which kinds
 %% of messages its timers have.
 -spec is_timer(item(), entry()) -> boolean().
 is_timer(Item, Entry) ->

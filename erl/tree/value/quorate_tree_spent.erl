@@ -57,7 +57,7 @@ set_aside(Path, New, Aside) ->
                        kind(Old) =:= kind(New)],
     [{Path, message, New} | Aside -- Earlier].
 
-%% @doc A durable tree would take a loop of `init' whose timer is set aside for one that has ended.
+%% @doc A restore would take a loop of `init' whose timer is set aside for one that has ended.
 -spec after_set_aside([quorate_tree_item:item()], Entry) -> Entry
           when Entry :: quorate_tree_value:entry().
 after_set_aside(Items, Entry) ->
@@ -69,7 +69,7 @@ after_set_aside(Items, Entry) ->
 
 %% Internals
 
-has_stopped(shutdown, Proc) -> quorate_tree_shutdown:is_deliberate(Proc);
+has_stopped(shutdown, Proc) -> quorate_tree_shutdown:is_deliberate(shutdown, Proc);
 has_stopped(Reason, _) -> not quorate_spec:restarts(transient, Reason).
 
 fate([], _, _, _) ->

@@ -66,7 +66,7 @@ event(Event) ->
         Own -> keep(event(Event, Own))
     end.
 
-%% @doc A durable tree reads a process right after its message. A later exit has another cause.
+%% @doc A tree reads a process right after its message. A later exit has another cause.
 -spec was_read() -> ok.
 was_read() ->
     case get(?KEY) of

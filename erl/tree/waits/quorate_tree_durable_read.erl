@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc What quorate_tree_waits_read reads in addition for a durable tree. These are its items:
+%% @doc What quorate_tree_waits_read reads in addition for a tree. These are its items:
 %%
 %% ```
 %%   {interval, Due, Ref, {Ms, Message}}

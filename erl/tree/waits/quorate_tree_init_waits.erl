@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc Decides in a durable tree which waits of a new `init' stay. The saved process has all that
+%% @doc Decides which waits of a new `init' stay. The saved process has all that
 %% is left of its own `init', so a wait stays only if that `init' began none of its kind.
 %%
 %% The exceptions are what the new `init' has to make again, if it was running at the save:

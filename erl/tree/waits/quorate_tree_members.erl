@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc Keeps a save of a durable tree from paying for each *member*: an outside process that a
+%% @doc Keeps a save of a tree from paying for each *member*: an outside process that a
 %% server monitors. Once there are many, their monitors leave the server's waits, and stay encoded
 %% as one binary until they change. Their pids and references need no names either, since a restore
 %% keeps the pids, and replaces the references as it makes the monitors again.

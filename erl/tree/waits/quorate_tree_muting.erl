@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc Keeps broadcasts from the servers of a durable tree until they have their states. With the
+%% @doc Keeps broadcasts from the servers of a tree until they have their states. With the
 %% state of `init', a server would repeat what it has done long ago.
 %%
 %% A message doesn't show its sender, so it can't be held back. Instead the collector has the server

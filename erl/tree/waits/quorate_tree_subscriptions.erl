@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc The `Registry' keys and `pg' groups of a server in a durable tree. The trace tells which of
+%% @doc The `Registry' keys and `pg' groups of a server in a tree. The trace tells which of
 %% them have changed. A key has a value for each registration, and a group one for each join. This
 %% runs in that server.
 -module(quorate_tree_subscriptions).

@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc Finds the *work* of a server in a durable tree: its tasks, spawned processes, sockets and
+%% @doc Finds the *work* of a server in a tree: its tasks, spawned processes, sockets and
 %% unanswered requests. Work can't move, so a restore tells the server that it has ended
 %% (quorate_tree_interrupted). A process that holds data is never work. This runs in that server.
 -module(quorate_tree_work).

@@ -10,7 +10,7 @@
 %%     '-----------the write ends, and all get their replies--------- writing <------'
 %% '''
 %%
-%% In a durable tree a call leaves its group when its reply is deferred. Once it has that reply, it
+%% A call leaves its group when its reply is deferred. Once it has that reply, it
 %% joins the next group as a call that has ended.
 %%
 %% No snapshot begins during a write, so a checkpoint never gets an older state than a write that

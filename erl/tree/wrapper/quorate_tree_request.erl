@@ -86,9 +86,9 @@ abandon(_, _, Call) ->
 cut_grace(#call{uncut = {_, _}} = Call, _) ->
     Call;
 cut_grace(#call{process = undefined, grace = Grace} = Call, _) ->
-    Call#call{grace = quorate_tree_config:default_call_grace(), uncut = {Grace, never}};
+    Call#call{grace = quorate_tree_config:handover_grace(), uncut = {Grace, never}};
 cut_grace(#call{until = Until, grace = Grace} = Call, Now) ->
-    Short = quorate_tree_config:default_call_grace(),
+    Short = quorate_tree_config:handover_grace(),
     Call#call{until = min(Until, max(Until - Grace, Now) + Short), grace = Short,
               uncut = {Grace, Until}}.
 

@@ -10,10 +10,9 @@
 -define(WAIT, #{timeout => 120000}).
 
 main() ->
-    Kind = list_to_atom(os:getenv("KIND", "durable")),
-    io:format("~s rooms, OTP ~s~n", [Kind, erlang:system_info(otp_release)]),
-    [part(Part, Kind, number("ROOMS", 5000))
-     || Part <- string:lexemes(os:getenv("PARTS", "calls crowd idle"), " ,")].
+    io:format("rooms, OTP ~s~n", [erlang:system_info(otp_release)]),
+    [part(Part, durable, number("ROOMS", 5000))
+     || Part <- string:lexemes(os:getenv("PARTS", "calls crowd"), " ,")].
 
 part("calls", Kind, Rooms) ->
     Count = min(Rooms, 600),
@@ -54,14 +53,6 @@ part("crowd", Kind, Rooms) ->
     [row(io_lib:format("a ~s among ~b rooms, over ~b", [Step, Rooms, Rooms div 10]),
          column(Step, Many), column(Step, Few)) || Step <- [start, checkpoint, move, sleep]],
     calls_kit:stop(Nodes);
-part("idle", Kind, Rooms) ->
-    Base = os:getenv("BASE_EBIN", os:getenv("QUORATE_EBIN")),
-    [Ours, Theirs] =
-        servers_load:together([fun() -> idle_bytes(Each, Rooms div 5, cluster([I], Ebin)) end
-                               || {I, Each, Ebin} <- [{7, Kind, os:getenv("QUORATE_EBIN")},
-                                                      {8, saved, Base}]]),
-    Where = [" in BASE_EBIN" || os:getenv("BASE_EBIN") =/= false],
-    row(["bytes of an idle room, over save_calls" | Where], [Ours], [Theirs]);
 %% All rounds of a cluster share its leader, its placement and its position in the pair. So the
 %% releases then change places, in new clusters.
 part("release", Kind, Rooms) ->
@@ -79,14 +70,11 @@ part("release", Kind, Rooms) ->
                                || {I, Ebin} <- lists:zip([24, 25], builds())]),
     row("bytes of an idle room, over the last release", [Ours], [Theirs]);
 part("stream", _, _) ->
-    Ebin = os:getenv("QUORATE_EBIN"),
-    [Plain, Durable, Old] =
-        rooms_neighbors:stream(number("ROWS", 400000),
-                               [{26, Ebin, true}, {27, Ebin, #{durable => true}},
-                                {28, os:getenv("LAST_EBIN"), true}]),
+    [Ours, Theirs] = rooms_neighbors:stream(number("ROWS", 400000),
+                                            [{I, Ebin, #{durable => true}}
+                                             || {I, Ebin} <- lists:zip([27, 28], builds())]),
     %% The rounds vary so much that only their medians are compared.
-    [row(["slowest ms, ", Title, ", over the last release"], [median(Ms)], [median(Old)])
-     || {Title, Ms} <- [{"plain stream", Plain}, {"durable stream", Durable}]];
+    row("slowest ms beside a stream, over the last release", [median(Ours)], [median(Theirs)]);
 part("slow", _, Rooms) ->
     [Ours, Theirs] = [rooms_neighbors:slow_calls(min(Rooms, 400), Build)
                       || Build <- lists:zip([29, 30], builds())],

@@ -2,9 +2,8 @@
 %% The room that is measured: a name in a shared Registry, 256 bytes, monitored members, and a turn
 %% timer that each move sets again. Its id is its kind and a number:
 %%
-%%   durable  a tree with `durable'
+%%   durable  a tree; the last release needs the option `durable'
 %%   exempt   the same, but `look' is exempt from saving
-%%   saved    a tree with `save_calls'
 %%   server   a Quorate server (rooms_server)
 %%   sql      a gen_server that writes each change to its row in PostgreSQL, found through `pg'
 -module(rooms_room).
@@ -52,8 +51,7 @@ open({sql, _} = Room, Members, _) ->
 open({Kind, _} = Room, Members, Options) ->
     Tree = case Kind of
                durable -> #{durable => true};
-               exempt -> #{durable => true, save_calls => fun ?MODULE:is_saved/1};
-               saved -> #{save_calls => true}
+               exempt -> #{durable => true, save_calls => fun ?MODULE:is_saved/1}
            end,
     Spec = #{id => room, start => {?MODULE, start_link, [Room]}, restart => transient},
     {ok, _} = quorate:ensure_sandbox(id(Room), Spec, Options#{tree => Tree, timeout => ?WAIT_MS}),

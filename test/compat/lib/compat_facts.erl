@@ -30,6 +30,8 @@ keys_of(Old, New) when tuple_size(Old) =:= tuple_size(New) ->
     list_to_tuple(keys_of(tuple_to_list(Old), tuple_to_list(New)));
 keys_of(_, New) -> New.
 
+%% This hint was about the history of a plain tree.
+expected({call, quorate_tree, info, [<<"full">>], {ok, #{hints := [_]}}}) -> {ok, #{hints => []}};
 expected(Fact) -> element(tuple_size(Fact), Fact).
 
 subject(Fact) -> io_lib:format("~0tP", [lists:droplast(tl(tuple_to_list(Fact))), 12]).

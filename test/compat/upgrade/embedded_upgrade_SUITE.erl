@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% Nodes of the last release with default settings, and so with embedded members, are restarted in
 %% the present version one after another, go back, and go up again. Meanwhile the other nodes call
-%% servers.
+%% servers and trees.
 -module(embedded_upgrade_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
@@ -12,6 +12,7 @@
 -define(COUNTERS, [<<"counter ", (integer_to_binary(I))/binary>> || I <- lists:seq(1, 12)]).
 -define(TREES, [<<"tree 1">>, <<"tree 2">>, <<"tree 3">>]).
 -define(ROOMS, [<<"room 1">>, <<"room 2">>, <<"room 3">>]).
+-define(NAPPERS, [{<<"napper 1">>, true}, {<<"napper 2">>, #{carry => state}}]).
 -define(BUSY, ["busy 1", "busy 2", "busy 3"]).
 -define(LOCK, <<"lock">>).
 -define(SLEEPER, <<"sleeper">>).
@@ -61,7 +62,10 @@ up_back_and_up(#plan{names = [First | Others] = Names} = Plan) ->
     {Mixed, _} = Begun = roll(Plan, new, [First], first_cluster(Plan)),
     ?assertMatch({0, _, _}, ct_fleet:cli(Plan#plan.context, lists:last(Mixed),
                                          ["wait", "--for", "starts"])),
-    Back = roll(Plan, old, Names, roll(Plan, new, Others, Begun)),
+    {Up, _} = Upgraded = roll(Plan, new, Others, Begun),
+    ok = wake_nappers(hd(Up), lists:sublist(?NAPPERS, 1)),
+    {Down, _} = Back = roll(Plan, old, Names, Upgraded),
+    ok = wake_nappers(hd(Down), lists:sublist(?NAPPERS, 1)),
     finish(Plan, roll(Plan, new, Names, Back)).
 
 %% A cluster is {Nodes, Count}: its nodes, the latest last, and the value of all counters.
@@ -73,6 +77,7 @@ first_cluster(#plan{names = Names} = Plan) ->
     ok = put_to_sleep(First),
     lists:foreach(fun(Id) -> ok = create_tree(First, Id) end, ?TREES),
     lists:foreach(fun(Id) -> ok = create_room(First, Id) end, ?ROOMS),
+    lists:foreach(fun(Napper) -> ok = create_napper(First, Napper) end, ?NAPPERS),
     {Nodes, count(Nodes, 0)}.
 
 roll(Plan, Release, Names, Cluster) ->
@@ -93,7 +98,9 @@ under_load([First | _] = Callers, Restart) ->
     Before = [{Key, element(1, Get(Key))} || Key <- ?BUSY],
     Loads = [{Key, Caller, quorate_ct:call(Caller, upgrade_server, start_load, [Key])}
              || Caller <- Callers, Key <- ?BUSY],
+    Adder = quorate_ct:call(First, erlang, spawn, [?MODULE, add_to_trees, [[]]]),
     Result = Restart(),
+    ok = check_trees(First, Adder),
     Replies = [{Key, Reply} || {Key, Caller, Load} <- Loads,
                                Reply <- quorate_ct:call(Caller, upgrade_server, stop_load, [Load])],
     _ = [begin
@@ -104,12 +111,32 @@ under_load([First | _] = Callers, Restart) ->
          end || {Key, Calls} <- Before],
     Result.
 
+add_to_trees(Replies) ->
+    receive
+        {stop, From} -> From ! {self(), lists:reverse(Replies)}
+    after 20 ->
+        add_to_trees([{Id, quorate:call({Id, busy}, add, ?SAVED)} || Id <- ?TREES] ++ Replies)
+    end.
+
+check_trees(Node, Adder) ->
+    quorate_ct:on(Node, fun() ->
+        Adder ! {stop, self()},
+        Replies = receive {Adder, All} -> All end,
+        lists:foreach(fun(Id) ->
+            [{ok, From} | _] = Own = proplists:get_all_values(Id, Replies),
+            Next = From + length(Own),
+            ?assertEqual({Id, [{ok, N} || N <- lists:seq(From, Next)]},
+                         {Id, Own ++ [quorate:call({Id, busy}, add, ?SAVED)]})
+        end, ?TREES)
+    end).
+
 %% A node that is new to the cluster reads what the earlier release wrote.
 finish(Plan, {Nodes, Count}) ->
     true = quorate_ct:await(raised, fun() -> versions(Nodes) =:= [?NEWEST_VERSION] end, ?WAIT_MS),
     Fresh = start(Plan, new, "dora"),
     ok = join(Nodes ++ [Fresh]),
     _ = count([Fresh | Nodes], Count),
+    ok = wake_nappers(Fresh, ?NAPPERS),
     ?assertEqual({ok, ?BIG}, quorate_ct:call(Fresh, quorate, call, [?SLEEPER, get, ?WAIT_MS])).
 
 start(#plan{context = Context, settings = Settings}, old, Name) ->
@@ -187,7 +214,33 @@ add_under_lock(Node, Id) ->
         Count
     end).
 
-%% A durable tree of one server, which waits for a timer that no `init' sets.
+%% A plain tree of 0.13 that would end on its idle timeout, which its sleep has paused.
+create_napper(Node, {Id, Tree}) ->
+    quorate_ct:on(Node, fun() ->
+        Spec = ct_waiter:child(Id, [], #{timeout => [{exit, normal}]}),
+        {ok, _} = quorate:create_sandbox(Id, Spec, #{tree => Tree}),
+        nap(Id, [{keep, x, {value, Id}}])
+    end).
+
+nap(Id, Steps) ->
+    {ok, ok} = quorate:call(Id, Steps ++ [{then, 8000}], ?WAIT_MS),
+    true = ct_releases:sleep(Id),
+    ok.
+
+%% Nothing has woken them, or has rewritten their specifications.
+wake_nappers(Node, Nappers) ->
+    quorate_ct:on(Node, fun() ->
+        lists:foreach(fun({Id, _}) ->
+            ?assertMatch({ok, #{status := sleeping}}, quorate:sandbox(Id)),
+            {ok, #{spec := #{start := {_, _, [_, Stored]}}}} =
+                quorate_client:read(quorate, specification, [Id]),
+            ?assertNot(is_map_key(adopt, Stored)),
+            ?assertEqual({ok, Id}, quorate:call(Id, {get, x}, ?WAIT_MS)),
+            ok = nap(Id, [])
+        end, Nappers)
+    end).
+
+%% A tree of one server, which waits for a timer that no `init' sets.
 create_room(Node, Id) ->
     quorate_ct:on(Node, fun() ->
         {ok, _} = quorate:create_sandbox(Id, ct_waiter:child(Id), #{tree => #{durable => true}}),
@@ -202,8 +255,10 @@ take_turn(Node, Id) ->
     {ok, Log} = Call(get),
     length([Each || {canceled, turn, true} = Each <- Log]).
 
+%% In 0.13 this is a plain tree.
 create_tree(Node, Id) ->
-    Children = [ct_tally:child(static, 0), ct_tally:group(group, [ct_tally:child(nested, 0)])],
+    Children = [ct_tally:child(static, 0), ct_tally:child(busy, 0),
+                ct_tally:group(group, [ct_tally:child(nested, 0)])],
     Options = #{tree => #{children => #{nested => keep}}},
     quorate_ct:on(Node, fun() ->
         {ok, _} = quorate:create_sandbox(Id, {ct_tally, start_link, [Children]}, Options),

@@ -15,7 +15,8 @@
 suite() -> [{timetrap, {minutes, 3}}].
 
 all() ->
-    [timers_and_monitors_go_back_and_forth, a_durable_tree_goes_back_and_forth, options_by_rpc,
+    [timers_and_monitors_go_back_and_forth, a_timer_of_init_goes_back_and_forth, options_by_rpc,
+     a_change_by_rpc_keeps_a_plain_tree_asleep,
      a_large_tree, requested_patches_keep_their_error, held_timers_outlast_the_old_worker].
 
 init_per_suite(Config) ->
@@ -33,7 +34,7 @@ init_per_suite(Config) ->
 end_per_suite(Config) -> ct_cluster:stop(Config).
 
 timers_and_monitors_go_back_and_forth(Config) -> ct_trees:on_node(Config, fun() ->
-    create([child(a)], #{}),
+    ct_trees:create_plain([child(a)]),
     move(node()),
     [begin
          ok = call(a, [{keep, x, {timer, ?HOUR, ring}}, {keep, y, {monitor, self()}}]),
@@ -45,7 +46,7 @@ timers_and_monitors_go_back_and_forth(Config) -> ct_trees:on_node(Config, fun() 
 end).
 
 %% The saved timer replaces that of `init' in both releases.
-a_durable_tree_goes_back_and_forth(Config) -> ct_trees:on_node(Config, fun() ->
+a_timer_of_init_goes_back_and_forth(Config) -> ct_trees:on_node(Config, fun() ->
     Waits = [{keep, x, {timer, ?HOUR, ring}}, {keep, y, {monitor, self()}}],
     create(child(a, [hd(Waits)], #{}), #{tree => #{durable => true}}),
     move(node()),
@@ -74,9 +75,25 @@ options_by_rpc(Config) -> ct_trees:on_node(Config, fun() ->
     ?assertMatch({ok, _, Tree}, quorate_tree_spec:unwrap(Spec))
 end).
 
+a_change_by_rpc_keeps_a_plain_tree_asleep(Config) -> ct_trees:on_node(Config, fun() ->
+    [#{node := Member}] = ?config(members, Config),
+    ct_trees:create_plain([child(a)]),
+    Change = fun(Tree) ->
+        ok = rpc:call(Member, quorate, change_sandbox, [tree, #{tree => Tree}]),
+        {ok, #{spec := Spec}} = rpc:call(Member, quorate, specification, [tree]),
+        element(3, quorate_tree_spec:unwrap(Spec))
+    end,
+    ?assertEqual([#{wake_for_timers => false}, #{wake_for_timers => false, on_restart => fresh},
+                  #{wake_for_timers => true}, #{wake_for_timers => true, carry => state}],
+                 lists:map(Change, [#{durable => true}, #{on_restart => fresh},
+                                    #{wake_for_timers => true}, #{carry => state}])),
+    ?assertEqual({error, {badarg, {tree, durable}}},
+                 rpc:call(Member, quorate, change_sandbox, [tree, #{tree => #{durable => false}}]))
+end).
+
 %% It is written as patches without an option.
 a_large_tree(Config) -> ct_trees:on_node(Config, fun() ->
-    create([child(a)], #{}),
+    ct_trees:create_plain([child(a)]),
     Large = rand:bytes(100000),
     [begin
          move(Node),

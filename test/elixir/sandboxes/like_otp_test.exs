@@ -98,6 +98,11 @@ defmodule Quorate.LikeOtpTest do
     with pid when is_pid(pid) <- GenServer.whereis(via(side, id)), do: act(side, pid, command)
   end
 
+  defp act(@otp, pid, {:exit, :shutdown}) do
+    documented("a linked process's `:shutdown`")
+    act(@otp, pid, {:exit, :crash})
+  end
+
   # The supervisor of OTP, too, may get a request before the exit signal.
   defp act(@otp, pid, {:exit, reason}) do
     :ok = Agent.stop(pid, reason)

@@ -94,12 +94,14 @@ defmodule QuorateTest do
     def start_link(_arg), do: Agent.start_link(fn -> :plain end)
   end
 
-  test "a start function without the context gets a hint, and leaves the id free" do
+  test "a start function without the context gives a tree, or else a hint" do
     assert {:error, {:start_failed, {:error, :undef, [{Plain, :start_link, 2, [hint: hint]}]}}} =
-             Quorate.create_sandbox("plain", Plain)
+             Quorate.create_sandbox("plain", Plain, tree: false)
 
     assert hint =~ "QuorateTest.Plain.start_link/2 is not exported"
-    assert Quorate.sandbox("plain") == {:error, :not_found}
+    assert {:ok, _} = Quorate.create_sandbox("plain", Plain)
+    assert {:ok, %{children: [_]}} = Quorate.Tree.info("plain")
+    :ok = Quorate.stop_sandbox("plain")
   end
 
   test "a wrong specification is refused at once" do

@@ -107,20 +107,15 @@ defmodule Quorate.ThirteenSystemsTest do
     end
   end
 
-  test "a member creates a module's sandbox only as a tree" do
+  test "a member creates a module's sandbox as a tree" do
     on_exit(fn -> Quorate.stop_sandbox("bare") end)
 
-    for spec <- [Saver, {Saver, 0}] do
-      assert {:error, {:badarg, {:spec, remedy}}} =
-               call(:rpc, :quorate, :create_sandbox, ["bare", spec])
+    assert {:error, {:badarg, {:spec, remedy}}} =
+             call(:rpc, :quorate, :create_sandbox, ["bare", {Saver, 0}])
 
-      assert remedy =~ "tree => true"
-      assert Quorate.sandbox("bare") == {:error, :not_found}
-    end
-
-    assert {:ok, %{epoch: epoch}} =
-             call(:rpc, :quorate, :create_sandbox, ["bare", Saver, %{tree: true}])
-
+    assert remedy =~ "tree => true"
+    assert {:ok, %{epoch: epoch}} = call(:rpc, :quorate, :create_sandbox, ["bare", Saver])
+    assert {:ok, %{children: [%{module: Saver}]}} = Quorate.Tree.info("bare")
     assert {:ok, %{epoch: ^epoch}} = call(:rpc, :quorate, :ensure_sandbox, ["bare", Saver])
   end
 

@@ -125,7 +125,7 @@ defmodule Quorate.TreeHintsTest do
 
   setup_all do
     script = """
-    Application.put_all_env(quorate: [member: :local, data_dir: :temporary, defaults: "0.13"])
+    Application.put_all_env(quorate: [member: :local, data_dir: :temporary])
     {:ok, _} = Application.ensure_all_started(:logger)
     {:ok, _} = Application.ensure_all_started(:quorate)
     ExUnit.start(autorun: false, colors: [enabled: false], timeout: 180_000)

@@ -13,9 +13,7 @@ defmodule Quorate.TreeRegistryTest do
     def start_link(key), do: GenServer.start_link(__MODULE__, nil, name: via(key))
     def via(key), do: {:via, Registry, {Quorate.TreeRegistryTest.Names, key, :open}}
     def run(key, fun), do: GenServer.call(via(key), fun, 30_000)
-    def save?(request), do: request != :wait
     def init(nil), do: {:ok, []}
-    def handle_call(:wait, from, seen), do: {:noreply, tap(seen, &GenServer.reply(from, &1))}
     def handle_call(:seen, _, seen), do: {:reply, seen, seen}
     def handle_call(fun, _, seen), do: {:reply, fun.(), seen}
     def handle_cast(message, seen), do: {:noreply, seen ++ [message]}
@@ -127,11 +125,12 @@ defmodule Quorate.TreeRegistryTest do
     start_supervised!({Registry, keys: :duplicate, name: Topics})
     start_supervised!({Registry, keys: :duplicate, name: Bus, meta: [pubsub: :adapter]})
     publish = fn key, to -> Room.run(key, fn -> Registry.dispatch(to, "news", & &1) end) end
-    assert hints(fn -> publish.("x", Topics) end) == [:local_dispatch]
+    assert hints(fn -> publish.("x", Topics) end) == [:local_registry, :local_dispatch]
     assert hints(fn -> publish.("x", Bus) end) == []
     create("publisher", {Room, "publisher"})
     publish.("publisher", Topics)
-    assert {:ok, %{hints: [%{field: [Topics]}]}} = Quorate.Tree.info("publisher")
+    assert {:ok, %{hints: hints}} = Quorate.Tree.info("publisher")
+    assert %{field: [Topics]} = List.last(hints)
   end
 
   test "check/3 names a task that has already ended after its owner" do
@@ -143,22 +142,15 @@ defmodule Quorate.TreeRegistryTest do
     end
 
     {:ok, report} =
-      Quorate.Tree.check({Room, "x"}, [durable: true], fn _ -> Room.run("x", work) end)
+      Quorate.Tree.check({Room, "x"}, [], fn _ -> Room.run("x", work) end)
 
     assert [%{type: :task, name: "Quorate.TreeRegistryTest.Room"}] = report.interrupted
   end
 
   defp hints(exercise) do
-    {:ok, report} = Quorate.Tree.check({Room, "x"}, [durable: true], fn _ -> exercise.() end)
+    options = [tree: true, other_trees: true]
+    {:ok, report} = Quorate.Tree.check({Room, "x"}, options, fn _ -> exercise.() end)
     Enum.map(report.hints, & &1.reason)
-  end
-
-  test "check/3 reports a deferred reply, unless its request is exempt" do
-    start_supervised!({Registry, keys: :unique, name: @names})
-    check = &Quorate.Tree.check({Room, "x"}, [save_calls: &1], fn _ -> Room.run("x", &2) end)
-    assert {:ok, %{warnings: [], hints: [%{reason: :deferred_reply}]}} = check.(true, :wait)
-    assert {:ok, %{hints: []}} = check.(true, :seen)
-    assert {:ok, %{hints: []}} = check.(&Room.save?/1, :wait)
   end
 
   test "run/3 warns once if a server takes its process for a client" do

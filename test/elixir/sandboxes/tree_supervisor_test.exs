@@ -173,7 +173,7 @@ defmodule Quorate.TreeSupervisorTest do
 
   test "the helpers raise if something isn't carried" do
     for id <- [7, 8], do: {:ok, _} = open(id, tree: true)
-    :ok = Room.run(7, {:put, :atomics.new(1, [])})
+    assert {{:not_carried, _}, _} = catch_exit(Room.run(7, {:put, :atomics.new(1, [])}))
     assert_raise RuntimeError, ~r/not carried.*atomics/s, fn -> sleep!(Rooms, 7) end
     assert_raise RuntimeError, ~r/not carried.*atomics/s, fn -> crash!(Rooms, 7) end
     {:ok, _} = Room.run(8, fn -> :timer.apply_after(600_000, Kernel, :abs, [1]) end)

@@ -86,9 +86,9 @@ defmodule Quorate.TreeTest do
     test "names a task while it runs" do
       work = {Task.Supervisor, :start_child, [Box.via(:tasks), Process, :sleep, [:infinity]]}
       assert {:ok, {:ok, task}} = Tree.run("session", work, [save: true] ++ @wait)
-      assert {:ok, %{not_carried: [%{reason: :task}]}} = Tree.info("session")
+      assert {:ok, %{not_carried: [], awake: [%{reason: :work} | _]}} = Tree.info("session")
       Process.exit(task, :shutdown)
-      eventually(fn -> match?({:ok, %{not_carried: [], set_aside: []}}, Tree.info("session")) end)
+      eventually(fn -> match?({:ok, %{awake: [], set_aside: []}}, Tree.info("session")) end)
     end
   end
 
@@ -116,7 +116,7 @@ defmodule Quorate.TreeTest do
 
       changes = [
         fine: fn -> 1 end,
-        subscriber: fn -> %{owner: {test, make_ref()}} end,
+        subscriber: fn -> %{owner: {test, :atomics.new(1, [])}} end,
         timer: fn -> is_reference(Process.send_after(test, :late, 60_000)) end,
         key: fn -> elem(Registry.register(Quorate.TreeTest.Names, :second, nil), 0) end,
         clock: fn -> System.monotonic_time(:millisecond) + 500 end,
@@ -130,19 +130,18 @@ defmodule Quorate.TreeTest do
                  for {key, fun} <- changes, do: Box.put(key, fun)
                end)
 
-      assert [%{path: [_, 2], field: [:state, :owner, 2], reason: :reference}] =
+      assert [%{path: [_, 2], field: [:state, :owner, 2], reason: :atomics}] =
                report.not_carried
 
       assert %{status: :carried} = Enum.find(report.children, &(&1.path == [:count]))
 
       assert Enum.sort(for w <- report.warnings, do: {List.last(w.path), w.reason}) == [
-               {3, :untracked_timer},
-               {4, :registry_key},
                {5, :monotonic_time},
                {6, :anonymous_function},
                {Quorate.TreeTest.Names, :fixed_name}
              ]
 
+      assert Enum.any?(report.hints, &(&1.reason == :timer_for_other))
       assert Process.whereis(Quorate.TreeTest.Names) == nil
     end
 

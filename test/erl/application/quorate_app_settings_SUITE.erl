@@ -14,7 +14,7 @@
          other_settings_are_passed_on/1, values_as_people_type_them/1,
          misleading_values_are_refused/1, a_missing_value_names_no_zone/1,
          autostart_may_be_a_string/1, a_release_refuses_local_keys/1, the_grace_has_limits/1,
-         defaults_yield_to_explicit_settings/1]).
+         settings_without_effect_are_accepted/1]).
 
 -define(NODE, 'w1@127.0.0.1').
 -define(JOURNAL, #{dir => {dir_of, ?NODE}, size => 16777216}).
@@ -57,18 +57,14 @@ the_grace_has_limits(_) ->
     [?assertMatch({error, "quorate: tree_call_grace is a number of milliseconds" ++ _},
                   read([{tree_call_grace, Ms}])) || Ms <- [60, infinity, 3600001]].
 
-defaults_yield_to_explicit_settings(_) ->
-    Values = fun(Settings) ->
-        {ok, Config} = read(Settings),
-        ok = quorate_setting_values:store(Config),
-        [quorate_setting_values:current(Name) || Name <- [tree_call_grace, tree_retry_timers]]
-    end,
-    ?assertEqual([60000, true], Values([{defaults, "0.13"}])),
-    ?assertEqual([5000, false], Values([{defaults, <<"0.13">>}, {tree_call_grace, 5000},
-                                        {tree_retry_timers, false}])),
-    ?assertEqual([5000, false], Values([])),
-    [?assertMatch({error, "quorate: defaults is \"0.13\"" ++ _}, read([{defaults, Other}]))
-     || Other <- ["0.14", 0.13]].
+settings_without_effect_are_accepted(_) ->
+    [?assertMatch({ok, _}, read([Setting]))
+     || Setting <- [{defaults, "0.13"}, {defaults, <<"0.13">>}, {tree_retry_timers, true}]],
+    [?assertMatch({error, "quorate: " ++ _}, read([Setting]))
+     || Setting <- [{defaults, "0.14"}, {tree_retry_timers, false}, {tree_carry, state}]],
+    {ok, Config} = read([]),
+    ok = quorate_setting_values:store(Config),
+    ?assertEqual(60000, quorate_setting_values:current(tree_call_grace)).
 
 a_missing_value_names_no_zone(_) ->
     [?assertEqual(read([]), read([Setting]))

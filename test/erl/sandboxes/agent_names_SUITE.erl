@@ -13,7 +13,8 @@ all() ->
      names_of_one_process_are_all_freed, caller_that_ends_leaves_no_name,
      name_that_comes_late_is_freed, name_that_was_not_given_is_not_watched,
      name_that_is_not_free_yet_is_watched, dead_processes_get_no_name,
-     names_come_back_without_failures, only_a_lost_lease_is_no_failure].
+     names_come_back_without_failures, only_a_lost_lease_is_no_failure,
+     a_standby_answers_without_a_majority].
 
 init_per_testcase(_, Config) -> ct_agent:set_up(Config).
 
@@ -159,6 +160,21 @@ only_a_lost_lease_is_no_failure(Config) ->
     true = exit(Second, kill),
     await_end(Second),
     await_end(Sup).
+
+%% release_handler asks each wrapper for its status and its child, and fails the relup after 5 s.
+a_standby_answers_without_a_majority(Config) ->
+    _ = start(Config),
+    {Sup, [Name]} = supervised_names(Config, 1),
+    [{Name, Front, supervisor, _}] = supervisor:which_children(Sup),
+    Test = self(),
+    ok = answer(Config, fun(quorum_manager, token, _) -> Test ! probed, {error, no_quorum};
+                           (consistency_manager, register, _) -> Test ! started, {error, no_quorum};
+                           (_, _, _) -> {error, no_quorum} end),
+    _ = lose_lease(Config),
+    [receive probed -> ok after ?WAIT_MS -> ct:fail(not_probed) end || _ <- [1, 2]],
+    ?assertEqual([], supervisor:which_children(Front)),
+    receive started -> ct:fail(started_without_majority) after 0 -> ok end,
+    ok = stop(Sup).
 
 supervised_names(Config, Count) ->
     ok = answer(Config, fun(consistency_manager, register, _) -> {ok, 30};

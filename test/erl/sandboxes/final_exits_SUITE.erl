@@ -70,27 +70,34 @@ each(Fun, Items) -> test_release:each(Fun, Items).
 %% Each exit with its reason, and with its name in the manual.
 exits() ->
     #{normal => {normal, "`:normal`"},
-      shutdown => {shutdown, "`:shutdown`"},
+      shutdown => {shutdown, "`:shutdown`, or a crash"},
       done => {{shutdown, done}, "`{:shutdown, term}`"},
       large => {{shutdown, binary:copy(<<"x">>, 2000)}, "`{:shutdown, term}`"},
-      failed_call => {{shutdown, {gen_server, call, [other, get]}}, "all"},
-      crash => {crash, "all"}}.
+      failed_call => {{shutdown, {gen_server, call, [other, get]}}, "`:shutdown`, or a crash"},
+      crash => {crash, "`:shutdown`, or a crash"}}.
 
-expected(Restart, Column, Name) ->
+%% The root of these trees chooses its exits itself.
+expected({tree, Restart}, _, Exit) when Restart =/= permanent, Exit =:= done;
+                                        Restart =/= permanent, Exit =:= large ->
+    deleted;
+expected({tree, Restart}, usual, shutdown) when Restart =:= transient; Restart =:= temporary ->
+    deleted;
+expected({_, Restart}, _, Exit) ->
     {ok, Page} = file:read_file(filename:join(quorate_ct:top(), "docs/guides/lifecycle.md")),
-    Row = ["^\\| `:", atom_to_list(Restart), "`.* \\| (.*) \\| (.*) \\|$"],
-    {match, [Usual, Stopping]} = re:run(Page, Row, [multiline, {capture, all_but_first, list}]),
-    Cell = case Column of usual -> Usual; stopping -> Stopping end,
-    case Cell =:= "all" orelse string:find(Cell, Name) =/= nomatch of
-        true -> deleted;
-        false -> kept
+    {_, Name} = map_get(Exit, exits()),
+    Row = ["^\\| \\Q", Name, "\\E \\| (.*) \\| (.*) \\| (.*) \\|$"],
+    {match, Cells} = re:run(Page, Row, [multiline, {capture, all_but_first, list}]),
+    Column = #{unless_stopped => 1, transient => 1, temporary => 2, permanent => 3},
+    case lists:nth(map_get(Restart, Column), Cells) of
+        "is deleted" -> deleted;
+        _ -> kept
     end.
 
 cross(Moment, Column, Act, Config) ->
     Kinds = [{Shape, Restart} || Shape <- [manual, checkpoints, tree],
                                  Restart <- [permanent, transient, temporary, unless_stopped]],
-    Own = [{{Shape, Restart, Moment, Exit}, expected(Restart, Column, Name)}
-           || {Shape, Restart} <- Kinds, {Exit, {_, Name}} <- maps:to_list(exits())],
+    Own = [{{Shape, Restart, Moment, Exit}, expected(Kind, Column, Exit)}
+           || {Shape, Restart} = Kind <- Kinds, Exit <- maps:keys(exits())],
     Answers = [{{Shape, Restart, signaled, Exit}, kept}
                || Moment =/= now, {Shape, Restart} <- Kinds, Exit <- [normal, done]],
     check(Own ++ Answers, Act, Config).
@@ -126,9 +133,11 @@ create({Shape, Restart, _, _} = Case) ->
     end,
     Sandbox.
 
-arm({{_, _, Moment, Exit}, #{id := Id}}) ->
+%% The child is busy until it exits, so a tree couldn't save this call.
+arm({{Shape, _, Moment, Exit}, #{id := Id}}) ->
     {Reason, _} = map_get(Exit, exits()),
-    {ok, ok} = quorate:call(Id, {exit_when, Moment, Reason}, ?WAIT_MS).
+    Options = maps:from_list([{timeout, ?WAIT_MS} | [{save, false} || Shape =:= tree]]),
+    {ok, ok} = quorate:call(Id, {exit_when, Moment, Reason}, Options).
 
 await_exit(#{id := Id, pid := Pid}) ->
     Ref = erlang:monitor(process, Pid),

@@ -14,7 +14,7 @@ suite() -> [{timetrap, {seconds, 120}}].
 
 all() ->
     [get_or_start_after_an_exit, a_quick_child_runs_once, losers_wait_for_the_start,
-     the_first_restart_is_noticed, new_options_keep_a_loss,
+     the_first_restart_is_noticed, an_isolated_restart_overwrites_nothing,
      lost_state_is_reported, another_supervisor_restarts, a_drain_names_failed_starts,
      close_to_a_hidden_node, a_release_names_standalone_members, restarts_pause_a_deployment,
      usual_restarts_pause_nothing, no_exit_in_a_rollback_is_final, a_new_spec_during_a_start,
@@ -94,13 +94,10 @@ lost_state_is_reported(Config) ->
         await_loss("cache", "ETS table"),
         Run(pool, fun() -> ct_plain:supervisor(0) end),
         await_loss("pool", "linked servers"),
-        ct_plain:crash(supervisor(restarted, #{})),
-        await_loss("restarted", "first arguments"),
-        {ok, _} = quorate_supervisor:start_link(#{name => bare, context => false}),
-        Spec = #{id => <<"a">>, start => {ct_plain, start_link, []}},
-        {ok, _} = quorate_supervisor:start_child(bare, Spec#{id := <<"unsaved">>}),
-        {ok, _} = quorate_supervisor:start_child(bare, Spec, #{checkpoint => #{}}),
-        await_loss("bare/a", "context: false"),
+        Bare = {quorate_supervisor, start_without_context, [ct_plain, start_link, []]},
+        {ok, _} = quorate:create_sandbox(unsaved, Bare),
+        {ok, _} = quorate:create_sandbox(bare, Bare, #{checkpoint => #{}}),
+        await_loss("bare", "context: false"),
         await(no_other_note, fun() -> losses() =:= [] end)
     end).
 
@@ -113,21 +110,24 @@ the_first_restart_is_noticed(Config) ->
         ok = sys:suspend(Watch),
         {ok, _} = timer:apply_after(1000, sys, resume, [Watch]),
         Root = supervisor(first, #{placement => #{close_to => node()}}),
-        ct_plain:crash(Root),
-        await_loss("first", "first arguments")
+        Ref = erlang:monitor(process, Root),
+        true = exit(ct_plain:child(Root), kill),
+        receive {'DOWN', Ref, _, _, _} -> ok after ?WAIT_MS -> error(not_restarted) end
     end).
 
-new_options_keep_a_loss(Config) ->
+an_isolated_restart_overwrites_nothing(Config) ->
     on(?config(old, Config), fun() ->
-        Root = supervisor(changed, #{}),
-        ct_plain:crash(Root),
-        Lossy = fun() -> erpc:call(node(Root), quorate_server_findings, list, [lossy]) end,
-        await(noticed, fun() -> lists:keymember(<<"changed">>, 1, Lossy()) end),
-        {ok, Sandbox, _} = erpc:call(node(Root), quorate_node_table, sandbox, [changed]),
-        ok = quorate_sandbox:change(Sandbox, term_to_binary(#{checkpoint => #{interval => 7000}})),
-        _ = sys:get_state(Sandbox),
-        ?assert(lists:keymember(<<"changed">>, 1, Lossy())),
-        await_loss("changed", "first arguments")
+        Options = #{isolation => #{}, checkpoint => #{}, timeout => ?WAIT_MS},
+        {ok, _} = quorate:create_sandbox(confined, {?MODULE, start_guarded, []}, Options),
+        Save = fun() -> quorate:checkpoint_now(confined, #{timeout => ?WAIT_MS}) =:= ok end,
+        Stored = fun() ->
+            await(saved, Save),
+            {ok, State, _} = quorate:recover_state(confined),
+            quorate:decode_isolated(State)
+        end,
+        ?assertEqual({ok, #{a => 1}}, Stored()),
+        {ok, ok} = quorate:call(confined, {terminate_child, trigger}, ?WAIT_MS),
+        ?assertEqual({ok, #{a => 1}}, Stored())
     end).
 
 another_supervisor_restarts(Config) ->
@@ -190,7 +190,7 @@ a_release_names_standalone_members(Config) ->
 
 restarts_pause_a_deployment(Config) ->
     on(?config(old, Config), fun() ->
-        _ = [supervisor(N, #{app => broken}) || N <- [1, 2, 3]],
+        _ = [unsaved_supervisor(N, broken) || N <- [1, 2, 3]],
         _ = ct_releases:healthy(broken, #{canary => 100}),
         crash_children(1),
         Status = await(judged, fun() ->
@@ -204,7 +204,7 @@ restarts_pause_a_deployment(Config) ->
 
 usual_restarts_pause_nothing(Config) ->
     on(?config(old, Config), fun() ->
-        _ = [supervisor(N, #{app => restless}) || N <- [1, 2, 3]],
+        _ = [unsaved_supervisor(N, restless) || N <- [1, 2, 3]],
         crash_children(30),
         _ = ct_releases:healthy(restless, #{canary => 100}),
         crash_children(1),
@@ -223,7 +223,8 @@ no_exit_in_a_rollback_is_final(Config) ->
         Ids = [saved(Id, Options#{app => undone})
                || {Id, Options} <- [{plain, #{}}, {tree, #{tree => true}}]],
         _ = ct_releases:healthy(undone, #{canary => 100}),
-        _ = [{ok, ok} = quorate:call(Id, {exit_when, hidden, normal}, ?WAIT_MS) || Id <- Ids],
+        _ = [{ok, ok} = quorate:call(Id, {exit_when, hidden, normal}, Options#{timeout => ?WAIT_MS})
+             || {Id, Options} <- lists:zip(Ids, [#{}, #{save => false}])],
         ct_releases:roll_back(undone, #{}),
         ?assertEqual([{ok, saved}, {ok, saved}], [quorate:call(Id, get, ?WAIT_MS) || Id <- Ids])
     end).
@@ -274,6 +275,21 @@ saved(Id, Options) ->
     ok = quorate:checkpoint_now(Id, #{timeout => ?WAIT_MS}),
     Id.
 
+%% The counter `a' begins at 0, and gets 1 as if by a call. The stop of `trigger' crashes it.
+start_guarded(#{state := Saved}) ->
+    Count = case Saved of {ok, #{a := Last}} -> Last; undefined -> 0 end,
+    Trigger = #{id => trigger, start => {?MODULE, start_trigger, []}, restart => temporary},
+    {Module, Function, Args} = ct_plant:tree([ct_plant:named(a, Count), Trigger]),
+    Started = apply(Module, Function, Args),
+    _ = Saved =:= undefined andalso gen_server:call(a, add),
+    Started.
+
+start_trigger() ->
+    {ok, spawn_link(fun() ->
+                            process_flag(trap_exit, true),
+                            receive {'EXIT', _, _} -> ct_trees:kill(whereis(a)) end
+                    end)}.
+
 start_undefined(Test, _) ->
     Test ! {starts, self()},
     receive continue -> {error, undef} end.
@@ -297,6 +313,11 @@ start_quick(Test, #{id := Id}) ->
 supervisor(Id, Options) ->
     pid(quorate:create_sandbox(Id, {ct_plain, supervisor, [1000]},
                                Options#{checkpoint => #{}, timeout => ?WAIT_MS})).
+
+%% With checkpoints, the restart of a child would restart the sandbox.
+unsaved_supervisor(Id, App) ->
+    pid(quorate:create_sandbox(Id, {ct_plain, supervisor, [1000]},
+                               #{app => App, timeout => ?WAIT_MS})).
 
 crash_children(Times) ->
     [ct_plain:crash(pid(quorate:await_sandbox(N))) || N <- [1, 2, 3], _ <- lists:seq(1, Times)].

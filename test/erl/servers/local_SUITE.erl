@@ -175,7 +175,7 @@ only_a_missing_home_is_called_so(Config) ->
     ?assertMatch({match, _}, re:run(Ask("HOME=" ++ work(Config), "file:del_dir(\"../cwd\"), "),
                                     "no default data directory.*enoent.*set data_dir")).
 
-%% Two projects whose nodes have the same name get the same directory.
+%% Outside Mix and rebar3, nodes of the same name get the same directory.
 a_start_names_its_directory(Config) ->
     Node = ct_nodes:boot(?config(context, Config), "node"),
     Log = log(Config, Node),

@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% A durable tree whose list of entries only grows: by calls, deferred replies, tasks and casts.
+%% A tree whose list of entries only grows: by calls, deferred replies, tasks and casts.
 -module(ct_diary).
 -include_lib("stdlib/include/assert.hrl").
 
@@ -18,7 +18,7 @@ create(Id) ->
                green -> Child; % a tree of one server has a shortcut for its reads
                _ -> ct_plant:tree([Child])
            end,
-    quorate:ensure_sandbox(Id, Spec, #{tree => #{durable => true}, timeout => 40000}).
+    quorate:ensure_sandbox(Id, Spec, #{tree => true, timeout => 40000}).
 
 ways() -> [add, defer, start_task, await_task, cast, read].
 

@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% Random programs for durable trees (ct_waiting). Each runs under plain OTP too. Where the tree
+%% Random programs for trees (ct_waiting). Each runs under plain OTP too. Where the tree
 %% moves gracefully, its work finishes there; where the tree is killed, its work exits with
 %% `interrupted'.
 -module(ct_random_waits).
@@ -60,7 +60,7 @@ run({Waits, Steps}, Where, Move) ->
 own(Name, Waits) -> [Wait || #{server := Server} = Wait <- Waits, Server =:= Name].
 
 start(tree, Children) ->
-    ct_trees:create(Children, #{tree => #{durable => true, wake_for_timers => false}}),
+    ct_trees:create(Children, #{tree => #{wake_for_timers => false}}),
     fun ct_trees:remove/0;
 start(plain, Children) ->
     {Module, Function, Args} = ct_plant:tree(Children),
@@ -149,4 +149,4 @@ assert_nothing_else(Waits) ->
     ?awaitMatch(Ticks, [Message || #{message := Message} <- ct_trees:info(timers)]),
     ?assertEqual({[], [], 0}, {ct_trees:problems(), ct_trees:aside(), ct_trees:info(rollbacks)}),
     ?assertEqual([],
-                 [Hint || #{reason := Why} = Hint <- ct_trees:info(hints), Why =/= interrupted]).
+                 [Hint || #{reason := Why} = Hint <- ct_trees:losses(), Why =/= interrupted]).

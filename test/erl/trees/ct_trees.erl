@@ -90,6 +90,20 @@ create(Spec, Options) ->
     {ok, #{pid := Pid}} = quorate:create_sandbox(tree, Spec, maps:merge(Defaults, Options)),
     Pid.
 
+%% With the specification and the options that 0.13 has stored for a plain tree.
+create_plain(Children) when is_list(Children) -> create_plain(ct_plant:tree(Children));
+create_plain(#{start := Start}) -> create_plain(Start);
+create_plain(Start) ->
+    create(#{start => {quorate_tree, start_link, [Start, #{}]}}, #{tree => false}).
+
+%% A plain tree that sleeps with this stored value.
+create_stored(Spec, Value) ->
+    create_plain(Spec),
+    true = sleep(),
+    {ok, #{epoch := Epoch}} = quorate:sandbox(tree),
+    {ok, _} = quorate_writer:write(tree, Epoch, Value, #{seq => 100}),
+    ok.
+
 remove() ->
     _ = quorate:stop_sandbox(tree),
     ct_releases:await_status(tree, not_found),
@@ -101,6 +115,11 @@ call(Child, Request) ->
 
 saved(Child, Request) -> quorate:call({tree, Child}, Request, ?WAIT#{save => true}).
 
+%% Its reply waits for no snapshot, and the next one isn't due to it.
+unsaved(Child, Request) ->
+    {ok, Reply} = quorate:call({tree, Child}, Request, ?WAIT#{save => false}),
+    Reply.
+
 state(Child) -> call(Child, get).
 
 run(Fun, Options) -> quorate_tree:run(tree, {erlang, apply, [Fun, []]}, maps:merge(?WAIT, Options)).
@@ -110,6 +129,11 @@ save() -> ok = quorate:checkpoint_now(tree, ?WAIT).
 info(Key) ->
     {ok, Info} = quorate_tree:info(tree),
     map_get(Key, Info).
+
+%% The hints that aren't logged. Those that are concern modules, which the cases share.
+losses() -> losses(info(hints)).
+
+losses(Hints) -> [Hint || Hint <- Hints, not is_map_key(message, Hint)].
 
 options(Id) ->
     {ok, _, Options} = quorate_chain_store:read(atom_to_binary(Id), 0, 30000),
@@ -149,12 +173,6 @@ kill(Pid) ->
     Ref = monitor(process, Pid),
     exit(Pid, kill),
     receive {'DOWN', Ref, _, _, _} -> ok end.
-
-with_defaults(Fun) ->
-    ok = application:set_env(quorate, defaults, "0.13"),
-    try Fun()
-    after application:unset_env(quorate, defaults)
-    end.
 
 %% From now on the caller can wait for a text in the log.
 follow_log() ->

@@ -12,6 +12,13 @@ on_node(Config, Fun) ->
         end
     end).
 
+%% A tree that sleeps until it is called, so that a case decides when its timers meet a restore.
+create(Spec) -> create(Spec, #{}).
+
+create(Spec, Options) ->
+    Tree = maps:merge(#{wake_for_timers => false}, maps:get(tree, Options, #{})),
+    ct_trees:create(Spec, Options#{tree => Tree}).
+
 %% Returns how many messages the server had logged before this one.
 seen(Name, Message) ->
     receive {Name, Message, Count} -> Count
@@ -40,7 +47,7 @@ awaited() -> [Term || {_, Term, _} <- waits()].
 
 hints() ->
     ok = ct_trees:save(),
-    [{Path, Reason} || #{path := Path, reason := Reason} <- ct_trees:info(hints)].
+    [{Path, Reason} || #{path := Path, reason := Reason} <- ct_trees:losses()].
 
 member() -> spawn(timer, sleep, [120000]).
 

@@ -25,7 +25,7 @@ terminate(_, _) -> ok.
 
 %% The tools
 
-%% Creates a durable tree, on a node that knows no hint.
+%% Creates a tree, on a node that knows no hint.
 start(Spec) -> start(Spec, #{}).
 
 start(Init, Options) when is_function(Init) ->
@@ -34,7 +34,7 @@ start(Spec, Options) ->
     ok = ct_trees:remove(),
     ok = quorate_tree_watcher:await(),
     true = ets:delete_all_objects(quorate_tree_hint_table),
-    ct_trees:create(Spec, #{tree => Options#{durable => true}}).
+    ct_trees:create(Spec, #{tree => Options}).
 
 root() -> map_get(pid, hd(ct_trees:info(children))).
 

@@ -194,7 +194,7 @@ answer({deliver, #call{from = Number, is_saved = IsSaved} = Call, _},
        #{is_frozen := false, running := Running, callers := Callers, now := Now} = World) ->
     Until = case {Call, map_get(Number, Callers)} of
                 {#call{request = {run, _}, ms = Ms}, _} -> Now + Ms;
-                {_, {At, true}} -> At + quorate_tree_config:default_call_grace();
+                {_, {At, true}} -> At + quorate_tree_config:handover_grace();
                 {_, {At, false}} -> At
             end,
     {{ok, Number, child, Number},

@@ -8,6 +8,7 @@
 -compile([export_all, nowarn_export_all]).
 
 -import(ct_plant, [server/2, named/2, dynamic/2]).
+-import(ct_trees, [unsaved/2]).
 -import(ct_trees, [on_node/2, create/1, create/2, call/2, saved/2, state/1, save/0, cycle/0,
                    lose/0]).
 
@@ -19,11 +20,11 @@ cases() ->
      a_cast_reaches_an_idle_child, a_part_equals_the_whole, a_child_finishes_among_many,
      shared_terms_are_refused_unencoded, members_cost_little, indexes_outlast_a_trace_session,
      a_burst_of_waiting_casts, ended_tasks_leave_nothing_behind,
-     a_late_collector_lists_only_running_work, an_unused_durable_tree_is_left_alone].
+     a_late_collector_lists_only_running_work, an_unused_tree_is_left_alone].
 
 %% Its first checkpoint saves a change, so only a later one finds it idle.
-an_unused_durable_tree_is_left_alone(Config) -> on_node(Config, fun() ->
-    create([named(unused, 0)], #{tree => #{durable => true}, checkpoint => #{interval => 20}}),
+an_unused_tree_is_left_alone(Config) -> on_node(Config, fun() ->
+    create([named(unused, 0)], #{tree => true, checkpoint => #{interval => 20}}),
     {ok, Sandbox, _} = quorate_node_table:sandbox(tree),
     ?awaitMatch(true, lists:member(Sandbox, quorate_idle_monitor:saved())),
     ?assertMatch({ok, [#{state := 0}]},
@@ -65,7 +66,7 @@ end).
 %% The casts wait behind a saved call, which waits for the snapshot of the call before it.
 a_burst_of_waiting_casts(Config) -> on_node(Config, fun() ->
     Wrapper = create({ct_plant, start_link, [{via, quorate_tree, tree}, 0]},
-                     #{tree => #{save_calls => true}}),
+                     #{}),
     Relay = quorate_tree:whereis_name(tree),
     [Few, Many] = [burst(Count, Relay, Wrapper) div Count || Count <- [2000, 20000]],
     ?assert(Many < 1.5 * Few, {Few, Many})
@@ -101,7 +102,7 @@ end).
 members_cost_little(Config) -> on_node(Config, fun() ->
     [Few, Many] =
         [begin
-             ct_trees:create([named(a, {0, #{}})], #{tree => #{durable => true}}),
+             ct_trees:create([named(a, {0, #{}})], #{tree => true}),
              Pids = [ct_waits:member() || _ <- lists:seq(1, Count)],
              Join = fun(_) -> {0, maps:from_list([{P, monitor(process, P)} || P <- Pids])} end,
              {ok, ok} = saved(a, Join),
@@ -144,7 +145,7 @@ a_cast_reaches_an_idle_child(Config) -> on_node(Config, fun() ->
     true = erlang:suspend_process(whereis(b)),
     Transfer = fun(N) -> gen_server:cast(b, fun(M) -> M + 1 end), N - 1 end,
     Call = ct_trees:async(fun() -> saved(a, Transfer) end),
-    ?awaitMatch(-1, state(a)),
+    ?awaitMatch(-1, unsaved(a, get)),
     timer:sleep(50),
     true = erlang:resume_process(whereis(b)),
     {ok, ok} = ct_trees:result(Call),
@@ -200,40 +201,42 @@ shared_terms_are_refused_unencoded(Config) -> on_node(Config, fun() ->
     create([server(a, 0), server(b, 0)]),
     {ok, 1} = saved(a, add),
     Double = fun(_) -> lists:foldl(fun(_, T) -> {T, T} end, <<0:800>>, lists:seq(1, 40)) end,
-    Reason = {badarg, {limit, size}},
+    Reason = {badarg, state},
     ?assertEqual({error, {not_saved, Reason}}, saved(b, Double)),
     ?assertEqual({error, {not_saved, Reason}}, saved(a, add)),
     ?assertEqual({error, Reason}, quorate:checkpoint_now(tree)),
     ?assertMatch([#{path := [b], reason := state_too_large}], ct_trees:info(not_carried)),
     {ok, ok} = saved(b, fun(_) -> small end),
     lose(),
-    ?assertEqual({2, small}, {state(a), state(b)})
+    ?assertEqual({2, small}, {state(a), state(b)}),
+    %% The stop that follows looks into the dictionaries of the tree's processes.
+    ?assertEqual({error, {not_saved, Reason}}, saved(b, Double))
 end).
 
 a_checkpoint_repeats_no_write(Config) -> on_node(Config, fun() ->
     create([server(a, 0)], #{timers => true}),
     {ok, 1} = saved(a, add),
     ?assertEqual(0, writes(fun ct_trees:save/0)),
-    %% The write is what fences a saved call.
-    ?assertEqual(1, writes(fun() -> {ok, 1} = saved(a, get) end)),
-    ?assertEqual(1, writes(fun() -> call(a, add), save() end)),
-    ?assertEqual(1, writes(fun() -> call(a, fun(_) -> 1 end), save() end)),
+    ?assertEqual(0, writes(fun() -> {ok, 1} = saved(a, get) end)),
+    ?assertEqual(1, writes(fun() -> unsaved(a, add), save() end)),
+    ?assertEqual(1, writes(fun() -> unsaved(a, fun(_) -> 1 end), save() end)),
     {ok, 2} = saved(a, add),
     {ok, #{epoch := Epoch}} = quorate:sandbox(tree),
     {ok, _} = quorate_writer:write(tree, Epoch, other, #{}),
     ?assertEqual(1, writes(fun ct_trees:save/0)),
     {ok, 3} = saved(a, add),
     Set = fun(_) -> quorate:set_timer(key, {in, 3600000}, message) end,
-    ?assertEqual(1, writes(fun() -> ok = call(a, {ask, Set}), save() end))
+    ?assertEqual(1, writes(fun() -> ok = unsaved(a, {ask, Set}), save() end))
 end).
 
+%% Any other tree has a chain from its creation on.
 a_large_tree_gets_patches(Config) -> on_node(Config, fun() ->
     Large = binary:copy(<<"large">>, 4000),
     [begin
-         create([server(a, 0), server(b, 0)]),
+         ct_trees:create_plain([server(a, 0), server(b, 0)]),
          {ok, 1} = saved(a, add),
          ?assertNotMatch(#{patches := _}, ct_trees:options(tree)),
-         ok = call(b, fun(_) -> Large end),
+         ok = unsaved(b, fun(_) -> Large end),
          Save(),
          ?assertMatch(#{patches := auto}, ct_trees:options(tree)),
          lose(),

@@ -72,7 +72,7 @@ create() -> create(#{}).
 create(Options) ->
     ok = application:set_env(quorate, tree_call_grace, 3600000),
     Start = {ct_plant, start_link, [{via, quorate_tree, {tree, a}}, 0]},
-    ct_trees:create([#{id => a, start => Start}], Options#{tree => #{durable => true}}),
+    ct_trees:create([#{id => a, start => Start}], Options#{tree => true}),
     {ok, 1} = saved(a, add),
     ok.
 

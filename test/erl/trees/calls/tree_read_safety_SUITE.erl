@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% When the read of a durable tree has to write after all. The node has an embedded member, whose
+%% When the read of a tree has to write after all. The node has an embedded member, whose
 %% leases outlast a pause.
 -module(tree_read_safety_SUITE).
 -include_lib("common_test/include/ct.hrl").
@@ -54,7 +54,7 @@ end).
 
 %% After the first state only calls save, so no checkpoint repeats a failed write.
 create() ->
-    Pid = ct_trees:create(ct_plant:server(a, 0), #{tree => #{durable => true}}),
+    Pid = ct_trees:create(ct_plant:server(a, 0), #{tree => true}),
     ?awaitMatch({ok, _, _}, quorate:recover_state(tree)),
     ?assertEqual({1, 1}, {call([], add), state([])}),
     Pid.

@@ -44,10 +44,12 @@ crash_during_a_run(Child) ->
 a_hung_call_rolls_back(Config) -> on_node(Config, fun() ->
     create([named(a, 0), named(b, 0)]),
     {ok, 1} = saved(b, add),
-    2 = call(b, add),
     ct_trees:follow_log(),
-    ?assertEqual({error, timeout},
-                 quorate:call({tree, a}, {later, 3600000}, ?SAVE#{timeout => 500})),
+    Hang = fun(_) -> gen_server:call(b, add), timer:sleep(infinity) end,
+    ok = application:set_env(quorate, tree_call_grace, 5000),
+    Result = quorate:call({tree, a}, Hang, ?SAVE#{timeout => 500}),
+    ok = application:unset_env(quorate, tree_call_grace),
+    ?assertEqual({error, timeout}, Result),
     ?awaitMatch({ok, 1}, quorate:call({tree, b}, get)),
     ?assertEqual(1, info(rollbacks)),
     ct_trees:await_log("a saved call to child a was still unanswered 5 s after its timeout")
@@ -89,7 +91,7 @@ the_limit_spares_acknowledged_states(Config) -> on_node(Config, fun() ->
     {ok, Temporary} = supervisor:start_child(Root, (server(t, 0))#{restart => temporary}),
     {ok, 1} = saved(t, add),
     kill(Temporary),
-    ok = call(a, fun(_) -> ets:whereis(ac_tab) end),
+    ok = ct_trees:unsaved(a, fun(_) -> ets:whereis(ac_tab) end),
     save(),
     lose(),
     ?assertEqual([{[a], not_carried}, {[t], crashed}], aside())

@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% A call that changes nothing in a durable tree of one server encodes nothing. Each other case
+%% A call that changes nothing in a tree of one server encodes nothing. Each other case
 %% changes one thing that only one comparison of quorate_tree_baseline can notice.
 -module(tree_shortcut_SUITE).
 -include_lib("common_test/include/ct.hrl").
@@ -247,7 +247,7 @@ a_reading_that_was_discarded(Config) -> on_node(Config, fun() ->
     Root = call(fun erlang:self/0),
     settle(),
     ok = gen_server:cast(Root, {set, 1}),
-    Read = fun(State) -> {keep, quorate_tree_baseline:add(carry, {durable, resting}, State)} end,
+    Read = fun(State) -> {keep, quorate_tree_baseline:add(carry, resting, State)} end,
     [{ok, _}] = quorate_tree_process:ask([{Root, Read}], quorate_deadline:in(30000)),
     ?assertMatch({1, #{state := 1}}, {call(get), body()})
 end).
@@ -343,7 +343,7 @@ create() -> create(fun() -> 0 end).
 %% After the first state, only calls save.
 create(Init) ->
     ok = persistent_term:put(?MODULE, Init),
-    Pid = ct_trees:create({?MODULE, start_link, []}, #{tree => #{durable => true}}),
+    Pid = ct_trees:create({?MODULE, start_link, []}, #{tree => true}),
     ?awaitMatch({ok, _, _}, quorate:recover_state(tree)),
     Pid.
 

@@ -7,6 +7,7 @@
 -compile([export_all, nowarn_export_all]).
 
 -import(ct_plant, [server/2, named/2, dynamic/2]).
+-import(ct_trees, [unsaved/2]).
 -import(ct_trees, [on_node/2, create/1, create/2, call/2, saved/2, state/1, states/1, save/0, pid/1,
                    cycle/0, lose/0, kill/1, problems/0, aside/0, info/1]).
 
@@ -194,7 +195,6 @@ open_port() -> open_port({spawn_driver, "ram_file_drv"}, []).
 other_handles_are_named(Config) -> on_node(Config, fun() ->
     Self = self(),
     Outside = spawn(timer, sleep, [60000]),
-    Spawn = fun() -> ct_trees:result(ct_trees:async(fun() -> spawn(timer, sleep, [60000]) end)) end,
     [begin
          create([server(a, 0)]),
          {error, {not_carried, Problems}} = saved(a, fun(_) -> #{field => Make()} end),
@@ -202,31 +202,27 @@ other_handles_are_named(Config) -> on_node(Config, fun() ->
                          remedy := <<_, _/binary>>}],
                       [Each || #{reason := Why} = Each <- Problems, Why =:= Reason])
      end || {Reason, Field, Make} <-
-                [{pid, [state, field], Spawn},
-                 {link, [], fun() -> link(Outside) end},
-                 {port, [state, field], fun open_port/0},
-                 {reference, [state, field, 2], fun() -> {id, make_ref()} end},
-                 {timer, [state, field], fun() -> erlang:send_after(60000, Self, x) end},
+                [{link, [], fun() -> link(Outside) end},
                  {atomics, [state, field], fun() -> atomics:new(1, []) end},
+                 {atomics, [state, field, 2], fun() -> {id, atomics:new(1, [])} end},
                  {closure, [state, field], fun() -> fun() -> Self end end},
-                 {pid, [dictionary, key], fun() -> put(key, Spawn()) end},
-                 {pid, [table, t, 2], fun() -> ets:insert(ets:new(t, []), {1, Spawn()}) end},
-                 {monitor, [], fun() ->
-                                   is_reference(monitor(process, Self, [{alias, demonitor}])) end}]]
+                 {table, [dictionary, key], fun() -> put(key, ets:whereis(ac_tab)) end},
+                 {table, [table, t, 2],
+                  fun() -> ets:insert(ets:new(t, []), {1, ets:whereis(ac_tab)}) end}]]
 end).
 
 other_processes_are_named(Config) -> on_node(Config, fun() ->
     Loop = fun() -> {ok, spawn_link(timer, sleep, [infinity])} end,
     create([#{id => loop, start => {erlang, apply, [Loop, []]}}, dynamic(pool, temporary),
             #{id => events, start => {gen_event, start_link, [{local, events}]}},
-            server(atomics, fun() -> atomics:new(1, []) end), server(a, 0), server(b, 0)],
-           #{tree => #{carry => state}}),
-    {ok, _} = supervisor:start_child(pool, [{owner, self()}]),
-    ok = call(a, fun(_) -> {ok, _} = ct_plant:start_link(late, 0), 1 end),
+            server(atomics, fun() -> atomics:new(1, []) end), server(a, 0), server(b, 0)]),
+    {ok, _} = supervisor:start_child(pool, [{owner, ets:whereis(ac_tab)}]),
+    ok = unsaved(a, fun(_) -> {ok, _} = ct_plant:start_link(late, 0), 1 end),
     ok = gen_event:add_handler(events, ct_plant, 0),
     ?assertEqual([{[a], link, []}, {[a, 1], unknown_start, []}, {[atomics], atomics, [state]},
                   {[events], handlers, []}, {[loop], unreadable, []},
-                  {[pool, 1], pid, [start_arguments]}, {[pool, 1], pid, [state, 2]}], problems()),
+                  {[pool, 1], table, [start_arguments]}, {[pool, 1], table, [state, 2]}],
+                 problems()),
     ?assertEqual({ok, 1}, saved(b, add)),
     ?assertMatch({error, {not_carried, [#{path := [a, 1]}]}},
                  saved(b, fun(_) -> gen_server:call(late, add) end))
@@ -235,11 +231,11 @@ end).
 the_last_good_state_returns(Config) -> on_node(Config, fun() ->
     Root = create([server(a, 0), server(b, 0)]),
     {ok, 1} = saved(a, add),
-    ok = call(a, fun(_) -> #{<<"secret">> => #{lock => make_ref()}} end),
-    1 = call(b, add),
+    ok = unsaved(a, fun(_) -> #{<<"secret">> => #{lock => ets:whereis(ac_tab)}} end),
+    1 = unsaved(b, add),
     ok = quorate:sleep(tree),
     ?awaitMatch([_], quorate_server_findings:list(tree)),
-    ?assertMatch([{_, <<"child a (ct_plant), field state._.lock: it has a reference; ",
+    ?assertMatch([{_, <<"child a (ct_plant), field state._.lock: it has a table ",
                         _/binary>>}],
                  quorate_server_findings:list(tree)),
     ?assertMatch({1, {ok, #{pid := Root}}}, {state(b), quorate:sandbox(tree)}),
@@ -259,8 +255,8 @@ findings() -> {quorate_server_findings:list(tree), quorate_server_findings:list(
 %% The options apply without a restart, which would lose what they are meant to keep.
 fresh_keep_and_adapters(Config) -> on_node(Config, fun() ->
     create([server(Id, 0) || Id <- [cache, ids, alarm]]),
-    Ref = make_ref(),
-    [ok = call(Id, fun(_) -> Ref end) || Id <- [cache, ids]],
+    Ref = ets:whereis(ac_tab),
+    [ok = unsaved(Id, fun(_) -> Ref end) || Id <- [cache, ids]],
     ok = call(alarm, fun(_) -> erlang:send_after(600000, self(), ring) end),
     ?assertMatch([_, _], problems()),
     Rules = #{cache => fresh, ids => keep, alarm => ?MODULE},
@@ -288,10 +284,9 @@ state_machines(Config) -> on_node(Config, fun() ->
     [_, #{pid := Door}] = info(children),
     ok = gen_statem:cast(Door, when_open),
     ?assertEqual([{[door], postponed, []}], problems()),
-    create([ct_door:child([{state_timeout, 600000, idle}])], #{tree => #{carry => state}}),
-    ?assertEqual([], problems()),
+    create([ct_door:child([{state_timeout, 600000, idle}])]),
     ok = call(door, {open, 600000}),
-    ?assertEqual([{[door], timeout_of_init, []}], problems())
+    ?assertEqual([], problems())
 end).
 
 %% Restarts
@@ -306,7 +301,7 @@ a_restarted_child_gets_its_state(Config) -> on_node(Config, fun() ->
          ?assertEqual(Expected, {state(a), state(b), states(pool)}),
          ?assertMatch([_, #{path := [a], restarts := 20} | _], info(children))
      end || {Strategy, Rule, Expected} <- [{one_for_one, restore, {20, 20, [7]}},
-                                           {one_for_all, restore, {20, 0, [7]}},
+                                           {one_for_all, restore, {20, 20, [7]}},
                                            {one_for_one, fresh, {0, 20, [7]}}]]
 end).
 

@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% The rules of a durable tree, one at a time. tree_programs_SUITE combines them at random.
+%% The rules of a tree, one at a time. tree_programs_SUITE combines them at random.
 -module(tree_durable_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
@@ -20,7 +20,7 @@ cases() ->
      a_result_in_the_mail, an_owner_exits_on_the_signal, data_is_no_work, keys_and_values,
      a_new_release, timeouts_of_init, a_stop_on_a_timer, what_keeps_it_awake, after_start,
      after_start_of_a_new_child, many_members, each_way_to_spawn, check_sees_work,
-     an_unlinked_task, after_a_failed_signal, a_task_of_init, what_init_makes_anew,
+     after_a_failed_signal, a_task_of_init, what_init_makes_anew,
      a_handover_awaits_a_prompt_reply, work_outlives_its_owner, results_are_awaited,
      a_task_of_the_first_message].
 
@@ -32,7 +32,7 @@ on_node(Config, Fun) ->
 create(Spec) -> create(Spec, #{}).
 
 create(Spec, Options) ->
-    Pid = ct_trees:create(Spec, Options#{tree => (maps:get(tree, Options, #{}))#{durable => true}}),
+    Pid = ct_trees:create(Spec, Options#{tree => maps:get(tree, Options, #{})}),
     ?awaitMatch({ok, _, _}, quorate:recover_state(tree)),
     Pid.
 
@@ -171,7 +171,7 @@ tasks_are_interrupted(Config) ->
              #{pid := Old} = call(a, {get, task}),
              Fail(),
              ?assertMatch({[{down, _}], false}, {state(a), is_process_alive(Old)}),
-             ?assertEqual({[{task, signal}], []}, {interrupted(), info(hints)}),
+             ?assertEqual({[{task, signal}], []}, {interrupted(), ct_trees:losses()}),
              ct_trees:await_log("tree_durable_SUITE:forever"),
              ok = call(a, [{keep, task, Start(start_child)}]),
              {ok, Unawaited} = call(a, {get, task}),
@@ -183,7 +183,7 @@ tasks_are_interrupted(Config) ->
         {ok, _} = quorate_tree:run(tree, {erlang, spawn, [?MODULE, forever, []]}),
         lose(),
         ?assertEqual({[{process, nobody}, {task, nobody}], [interrupted]},
-                     {interrupted(), reasons(info(hints))}),
+                     {interrupted(), reasons(ct_trees:losses())}),
         ?awaitMatch([_], [Each || #{name := tree_parts_left_out} = Each
                                        <- map_get(notes, quorate:perform_health_check())])
     end).
@@ -204,7 +204,7 @@ each_way_to_spawn(Config) ->
                           fun() -> spawn_opt(Work, [{monitor, [{tag, own}]}]) end,
                           fun() -> proc_lib:spawn_opt(?MODULE, forever, [], [monitor]) end]],
         ok = call(a, fun(_) -> spawn_opt(?MODULE, forever, [], [monitor]) end),
-        ?assertEqual([unknown_monitor], reasons(info(hints)))
+        ?assertEqual([unknown_monitor], reasons(ct_trees:losses()))
     end).
 
 %% The task has sent its result, but has yet to exit.
@@ -366,10 +366,10 @@ keys_and_values(Config) ->
                                          lists:sort(Values(topics, news))}),
         ct_trees:sleep(),
         {ok, _} = 'Elixir.Registry':register(names, later, mine),
-        ?assertEqual([key_refused], reasons(info(hints))),
+        ?assertEqual([key_refused], reasons(ct_trees:losses())),
         ok = 'Elixir.Registry':unregister(names, later),
         cycle(),
-        ?assertEqual({[], [5]}, {info(hints), Values(names, later)})
+        ?assertEqual({[], [5]}, {ct_trees:losses(), Values(names, later)})
     end).
 
 many_members(Config) ->
@@ -388,11 +388,10 @@ many_members(Config) ->
         ?assertMatch({error, {not_carried, [#{reason := link}]}},
                      ct_trees:saved(a, [{apply, erlang, link, [Third]}])),
         ok = call(a, [{apply, erlang, unlink, [Third]}]),
-        ok = quorate:change_sandbox(tree, #{tree => #{durable => false}}),
         lose(),
         ok = ct_trees:kill(Third),
         ?awaitMatch([_, _, _, {down, 3}], state(a)),
-        ?assertEqual({2, 47}, {ct_waits:format(), length(info(monitors))})
+        ?assertEqual({3, 47}, {ct_waits:format(), length(info(monitors))})
     end).
 
 a_new_release(Config) ->
@@ -477,11 +476,11 @@ after_start(Config) ->
              ?assertEqual({ok, 3}, ct_trees:saved(a, get)),
              lose(),
              ?assertEqual(4, state(a))
-         end || Options <- [#{durable => true}, #{}, #{carry => state}]],
+         end || Options <- [#{}, #{carry => state}]],
         create([server(a, Init)]),
         ok = call(a, fun(N) -> spawn(?MODULE, forever, []), N end),
         lose(),
-        ?assertEqual({[{process, after_start}], []}, {interrupted(), info(hints)}),
+        ?assertEqual({[{process, after_start}], []}, {interrupted(), ct_trees:losses()}),
         {ok, Plain} = ct_plant:start_link(Init),
         ?assertEqual(1, gen_server:call(Plain, get))
     end).
@@ -511,18 +510,9 @@ check_sees_work(Config) ->
                            ct_waits:seen(a, {down, unknown})
                    end,
         {ok, #{interrupted := Found, hints := Hints, not_carried := []}} =
-            quorate_tree:check(ct_waiter:child(a, [{timer, 50, connect}], #{}), #{durable => true},
+            quorate_tree:check(ct_waiter:child(a, [{timer, 50, connect}], #{}), #{},
                                Exercise),
         ?assertEqual([{process, nobody}, {task, signal}],
                      lists:sort([{Type, Told} || #{type := Type, told := Told} <- Found])),
         ?assertEqual([], [timer_stays_ended, work_signaled, work_untold] -- reasons(Hints))
-    end).
-
-an_unlinked_task(Config) ->
-    on_node(Config, fun() ->
-        ct_trees:create([ct_waiter:child(a)]),
-        {ok, ok} = ct_trees:saved(a, [{apply, 'Elixir.Task', start, [?MODULE, forever, []]}]),
-        ?assertEqual([unlinked_task], reasons(info(hints))),
-        cycle(),
-        ?assertEqual([], info(hints))
     end).

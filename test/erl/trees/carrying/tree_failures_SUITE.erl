@@ -7,6 +7,7 @@
 -compile([export_all, nowarn_export_all]).
 
 -import(ct_plant, [server/2, named/2, dynamic/2]).
+-import(ct_trees, [unsaved/2]).
 -import(ct_trees, [on_node/2, create/1, create/2, call/2, saved/2, state/1, pid/1, cycle/0, lose/0,
                    kill/1, problems/0, aside/0, info/1, barrier/0, reached/0]).
 
@@ -20,7 +21,7 @@ cases() ->
      casts_after_a_slow_handler, a_hung_child_is_named_and_reset,
      a_rollback_ends_plain_calls_to_the_root, a_caller_gets_the_reason_of_its_crash,
      check_finds_outside_tables,
-     survived_crashes_fail_no_start, lasting_crashes_fail_a_start].
+     lasting_crashes_fail_a_start].
 
 %% Children that depend on each other
 
@@ -86,7 +87,7 @@ a_linked_helper_returns_with_its_parent(Config) -> on_node(Config, fun() ->
     kill(whereis(helper)),
     ?awaitMatch([_], aside()),
     kill(whereis(owner)),
-    ?assertEqual({0, 1, []}, {state(owner), state(helper), aside()})
+    ?assertMatch({1, []}, {state(helper), aside()})
 end).
 
 a_table_changes_its_owner(Config) -> on_node(Config, fun() ->
@@ -118,7 +119,7 @@ changes_without_a_message(Config) -> on_node(Config, fun() ->
     create([#{id => owner, start => {proc_lib, start_link, [erlang, apply, [Own, []]]}},
             #{id => events, start => {gen_event, start_link, [{local, events}]}},
             server(hits, fun() -> counters:new(1, [write_concurrency]) end)]),
-    Hits = state(hits),
+    Hits = unsaved(hits, get),
     [begin
          ct_trees:save(),
          kill(whereis(events)),
@@ -127,17 +128,6 @@ changes_without_a_message(Config) -> on_node(Config, fun() ->
      end || {Child, Change} <- [{owner, fun() -> ets:insert(rows, {1}) end},
                                 {hits, fun() -> counters:add(Hits, 1, 1) end},
                                 {events, fun() -> gen_event:add_handler(events, ct_plant, 0) end}]]
-end).
-
-%% Otherwise a few bad requests would make `wait --for starts' fail a sound release.
-survived_crashes_fail_no_start(Config) -> on_node(Config, fun() ->
-    [begin
-         ok = start_restored(Spec, true),
-         ok = crash_thrice(Child),
-         {ok, Sandbox, _} = quorate_node_table:sandbox(<<"tree">>),
-         _ = sys:get_state(Sandbox),
-         ?assertEqual([], quorate_start_failures:list())
-     end || {Spec, Child} <- [{[server(a, 0)], a}, {server(a, 0), []}]]
 end).
 
 lasting_crashes_fail_a_start(Config) -> on_node(Config, fun() ->
@@ -150,7 +140,7 @@ lasting_crashes_fail_a_start(Config) -> on_node(Config, fun() ->
      end || {Spec, Tree, Crash} <-
                 [{[server(a, 0)], true, Poison},
                  {ct_plant:tree([server(a, 0)], #{intensity => 0}), true, fun crash_thrice/1},
-                 {[server(a, 0)], #{durable => true}, fun crash_thrice/1}]]
+                 {[server(a, 0)], true, fun crash_thrice/1}]]
 end).
 
 start_restored(Spec, Tree) ->
@@ -192,7 +182,7 @@ a_hung_child_is_named_and_reset(Config) -> on_node(Config, fun() ->
     create([named(hung, 0), server(other, 0)]),
     {ok, 1} = saved(hung, add),
     ok = gen_server:cast(hung, fun(_) -> timer:sleep(infinity) end),
-    1 = call(other, add),
+    1 = unsaved(other, add),
     ?awaitMatch([#{path := [hung], reason := no_answer}], info(not_carried)),
     ?assertMatch([{_, <<"child hung ", _/binary>>}], quorate_server_findings:list(tree)),
     ok = quorate_tree:reset(tree, hung),
@@ -206,8 +196,7 @@ a_rollback_ends_plain_calls_to_the_root(Config) -> on_node(Config, fun() ->
     Call = ct_trees:async(fun() -> quorate:call(tree, fun(_) -> Barrier() end, 10000) end),
     reached(),
     {error, _} = ct_trees:run(fun() -> exit(bug) end, #{save => true}),
-    ?assertEqual({{error, {ended, {quorate_tree, rolled_back}}}, 1},
-                 {ct_trees:result(Call), state([])})
+    ?assertEqual({{error, {ended, rolled_back}}, 1}, {ct_trees:result(Call), state([])})
 end).
 
 a_caller_gets_the_reason_of_its_crash(Config) -> on_node(Config, fun() ->

@@ -15,7 +15,7 @@
 cases() ->
     [a_missing_hook_is_put_back, a_crash_without_the_hook, an_absent_process_is_reported,
      a_generator_continues, an_heir_is_reported, what_a_machine_hides_is_reported,
-     an_isolated_value_is_checked, hidden_fields_stay_hidden, a_durable_tree_cannot_be_saved,
+     an_isolated_value_is_checked, hidden_fields_stay_hidden, a_tree_cannot_be_saved,
      an_unlinked_server_is_reported].
 
 a_missing_hook_is_put_back(Config) -> on_node(Config, fun() ->
@@ -38,19 +38,17 @@ a_missing_hook_is_put_back(Config) -> on_node(Config, fun() ->
 end).
 
 %% These are the sources of health and of `wait --for starts'.
-a_durable_tree_cannot_be_saved(Config) -> on_node(Config, fun() ->
+a_tree_cannot_be_saved(Config) -> on_node(Config, fun() ->
     Failing = fun() -> maps:get(checkpoints_failing, quorate_checkpoint_health:summary(), none) end,
-    [begin
-         ct_trees:create([server(a, 0)], #{tree => #{durable => IsDurable}}),
-         cycle(),
-         ok = quorate_start_failures:clear(<<"tree">>),
-         ?assertMatch({error, {not_carried, _}}, saved(a, fun(_) -> atomics:new(1, []) end)),
-         ?assertEqual(Warning, Failing()),
-         ?awaitMatch(Reasons, [Why || {<<"tree">>, Why, own} <- quorate_start_failures:list()]),
-         {ok, ok} = saved(a, fun(_) -> 1 end),
-         ?assertEqual(none, Failing())
-     end || {IsDurable, Warning, Reasons} <-
-                [{false, none, []}, {true, {1, <<"tree">>}, [<<"a state that can't be saved">>]}]]
+    create([server(a, 0)]),
+    cycle(),
+    ok = quorate_start_failures:clear(<<"tree">>),
+    ?assertMatch({error, {not_carried, _}}, saved(a, fun(_) -> atomics:new(1, []) end)),
+    ?assertEqual({1, <<"tree">>}, Failing()),
+    ?awaitMatch([<<"a state that can't be saved">>],
+                [Why || {<<"tree">>, Why, own} <- quorate_start_failures:list()]),
+    {ok, ok} = saved(a, fun(_) -> 1 end),
+    ?assertEqual(none, Failing())
 end).
 
 a_crash_without_the_hook(Config) -> on_node(Config, fun() ->
@@ -98,7 +96,7 @@ an_unlinked_server_is_reported(Config) -> on_node(Config, fun() ->
     Start = fun(Name) -> {ok, Pid} = gen_statem:start({local, Name}, ?MODULE, [], []), Pid end,
     ct_trees:create([server(kept, fun() -> Start(kept_board) end),
                      server(early, fun() -> Start(early_board), 0 end), server(late, 0)],
-                    #{tree => #{durable => true}}),
+                    #{tree => true}),
     {ok, ok} = saved(late, fun(_) -> Start(late_board), 1 end),
     ?assertEqual([{[early], spawned_holder}, {[late], spawned_holder}], lists:sort(hints())),
     {ok, ok} = saved(late, fun(_) -> gen_statem:stop(late_board) end),
@@ -133,13 +131,12 @@ end).
 %% A struct whose module is unknown counts as hiding its fields.
 hidden_fields_stay_hidden(Config) -> on_node(Config, fun() ->
     create([server(a, 0)]),
-    ok = call(a, fun(_) -> #{<<"ann">> => #{'__struct__' => 'Elixir.Vault',
-                                            tokens => #{<<"secret">> => make_ref()}}}
-                 end),
-    ?assertEqual([{[a], reference, [state, <<"ann">>, tokens]}], problems())
+    Vault = #{'__struct__' => 'Elixir.Vault', tokens => #{<<"secret">> => atomics:new(1, [])}},
+    ok = ct_trees:unsaved(a, fun(_) -> #{<<"ann">> => Vault} end),
+    ?assertEqual([{[a], atomics, [state, <<"ann">>, tokens]}], problems())
 end).
 
-hints() -> [{Path, Reason} || #{path := Path, reason := Reason} <- ct_trees:info(hints)].
+hints() -> [{Path, Reason} || #{path := Path, reason := Reason} <- ct_trees:losses()].
 
 %% The state machine
 

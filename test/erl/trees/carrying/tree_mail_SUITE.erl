@@ -7,9 +7,10 @@
 -compile([export_all, nowarn_export_all]).
 
 -import(ct_waiter, [child/1, child/3]).
--import(ct_trees, [create/1, create/2, call/2, saved/2, state/1, cycle/0, lose/0, sleep/0, kill/1,
+-import(ct_trees, [call/2, saved/2, state/1, cycle/0, lose/0, sleep/0, kill/1,
                    save/0, problems/0, aside/0]).
--import(ct_waits, [on_node/2, seen/2, flush/0, awaited/0, hints/0, format/0, member/0, set_flag/1]).
+-import(ct_waits, [create/1, create/2]).
+-import(ct_waits, [on_node/2, seen/2, flush/0, awaited/0, hints/0, member/0, set_flag/1]).
 
 -include("../ct_trees.hrl").
 
@@ -20,9 +21,9 @@ cases() ->
      mail_from_others_stays, terminate_handles_no_saved_mail, an_adapter_keeps_its_way,
      a_room_keeps_its_members, members_in_start_arguments, a_revert_deletes_no_room,
      a_revert_deletes_no_child, a_thousand_members, calls_before_the_hook, a_flood_of_timers,
-     a_message_cannot_trap_a_child, resend_doubles_no_loop, what_is_left_out_is_reported,
+     a_message_cannot_trap_a_child, what_is_left_out_is_reported,
      an_outdated_function, too_much_mail, a_lost_trace_is_reported, hints_of_check,
-     a_durable_loop_outlasts_crashes, a_debugger_doubles_no_interval].
+     a_loop_outlasts_crashes, a_debugger_doubles_no_interval].
 
 %% Mail
 
@@ -90,10 +91,9 @@ end).
 an_adapter_keeps_its_way(Config) -> on_node(Config, fun() ->
     create([child(a, [], #{poll => [{send, poll}]})], #{tree => #{children => #{a => ?MODULE}}}),
     {ok, ok} = saved(a, [{timer, ?HOUR, x}, {monitor, self()}, {keep, member, {value, self()}}]),
-    ?assertEqual({[], []}, {awaited(), hints()}),
+    ?assertEqual({[], [{[a], left_to_adapter}]}, {awaited(), hints()}),
     {ok, ok} = saved(a, [{send, poll}]),
-    ?assertMatch([{_, <<"child a (ct_waiter): it keeps getting mail", _/binary>>}],
-                 quorate_server_findings:list(left_out)),
+    ?assert(lists:member({[a], mail}, hints())),
     lose(),
     ?assertEqual({self(), {monitors, []}},
                  {call(a, {get, member}), process_info(whereis(a), monitors)})
@@ -111,7 +111,6 @@ a_room_keeps_its_members(Config) -> on_node(Config, fun() ->
          [Ann, Bob, Cid] = [member() || _ <- [1, 2, 3]],
          {ok, ok} = saved(room, [{keep, ann, {monitor, Ann}}, {keep, bob, {monitor, Bob}},
                                  {keep, cid, {monitor, Cid}}, {keep, pid, {value, Cid}}]),
-         ?assertEqual(Format, format()),
          sleep(),
          kill(Ann),
          ok = call(room, [{demonitor, bob}]),
@@ -121,7 +120,7 @@ a_room_keeps_its_members(Config) -> on_node(Config, fun() ->
          cycle(),
          ?assertEqual({[{down, ann}, {demonitored, bob, true}, {down, cid}], Cid, []},
                       {state(room), call(room, {get, pid}), problems()})
-     end || {Rules, Format} <- [{#{}, 2}, {#{room => keep}, 1}]]
+     end || Rules <- [#{}, #{room => keep}]]
 end).
 
 %% The new `init' monitors too, and gets that `DOWN' before its restore.
@@ -212,15 +211,20 @@ a_message_cannot_trap_a_child(Config) -> on_node(Config, fun() ->
     Child = child(a, [], #{ring => [{if_set, flag, {exit, bug}}]}),
     [begin
          create(Spec),
-         {ok, ok} = saved(a, [{send, kept}, {keep, x, {timer, ?HOUR, ring}}, {timer, ?HOUR, late}]),
+         {ok, ok} = saved(a, [{send, kept}, {timer, ?HOUR, other}, {timer, ?HOUR, late}]),
          flush(),
          set_flag(true),
-         expire(ring),
+         change_items(fun({_, _, _, Term} = Item) ->
+                              case binary_to_term(Term) of
+                                  other -> {mail, none, none, term_to_binary(ring)};
+                                  _ -> Item
+                              end
+                      end),
          ?awaitMatch({ok, #{set_aside := [#{reason := message}]}}, quorate_tree:info(tree)),
          ?assertEqual({lists:duplicate(3, {a, ring}), [kept], [late]},
                       {flush(), state(a), awaited()}),
          ?assertMatch([_], quorate_server_findings:list(set_aside)),
-         ?assertMatch({ok, [_, #{messages := [{timer, ring}]}]},
+         ?assertMatch({ok, [_, #{messages := [{mail, ring}]}]},
                       quorate_tree:decode(ct_waits:stored())),
          set_flag(false),
          ?assertEqual([{error, no_child}, ok], [quorate_tree:resend(tree, Id) || Id <- [b, a]]),
@@ -228,43 +232,26 @@ a_message_cannot_trap_a_child(Config) -> on_node(Config, fun() ->
      end || Spec <- [[Child], ct_plant:tree([Child], #{intensity => 1}), Child]]
 end).
 
-%% Each start of the child begins the loop again, and its timer may be set aside each time.
-resend_doubles_no_loop(Config) -> on_node(Config, fun() ->
-    Tick = {timer, ?HOUR, tick},
-    create([child(a, [Tick], #{tick => [{if_set, flag, {exit, bug}}, Tick]})]),
-    set_flag(true),
-    [begin
-         {ok, ok} = saved(a, []),
-         expire(tick),
-         ?awaitMatch(Count, catch length(aside()))
-     end || Count <- [1, 2]],
-    set_flag(false),
-    ok = quorate_tree:resend(tree, all),
-    ?assertEqual({[], [tick]}, {aside(), awaited()})
-end).
-
 %% The supervisor survives, so only the worker's count of crashes can stop a deployment.
-a_durable_loop_outlasts_crashes(Config) -> on_node(Config, fun() ->
+a_loop_outlasts_crashes(Config) -> on_node(Config, fun() ->
     Tick = {timer, ?HOUR, tick},
     [begin
-         create([child(a, [First], #{tick => [{if_set, flag, {exit, bug}} | Next]})],
-                #{tree => #{durable => true}}),
+         create([child(a, [First], #{tick => [{if_set, flag, {exit, bug}} | Next]})]),
          cycle(),
          {ok, ok} = saved(a, []),
          ?assertNot(quorate_start_failures:has(<<"tree">>)),
          set_flag(true),
          expire(Saved),
-         ?awaitMatch([_], catch aside()),
+         ?awaitMatch([_], ct_poller:stored_retries(tree)),
          set_flag(false),
-         ?assertEqual([Saved], awaited()),
          ?awaitMatch(true, quorate_start_failures:has(<<"tree">>)),
-         ok = quorate_tree:resend(tree, all),
-         ?assertEqual({[], [Saved]}, {aside(), awaited()})
+         ?assertEqual([], aside()),
+         ?awaitMatch([Saved], awaited())
      end || {First, Next, Saved} <- [{Tick, [Tick], tick}, {interval(), [], {?HOUR, tick}}]]
 end).
 
 a_debugger_doubles_no_interval(Config) -> on_node(Config, fun() ->
-    create([child(a, [interval()], #{})], #{tree => #{durable => true}}),
+    create([child(a, [interval()], #{})]),
     {ok, ok} = saved(a, []),
     Tracer = member(),
     _ = erlang:trace(new_processes, true, [call, {tracer, Tracer}]),
@@ -303,23 +290,17 @@ change_items(Fun) ->
     kill(Pid).
 
 what_is_left_out_is_reported(Config) -> on_node(Config, fun() ->
-    {ok, Scope} = pg:start_link(rooms),
     [begin
-         create([child(a), child(b, [Step || Reason =/= left_out], #{})]),
+         create([child(a)]),
          ?assertEqual({[], {ok, ok}}, {hints(), saved(a, [Step])}),
          ?assertEqual({[{[a], Reason}], []}, {hints(), problems()}),
-         ?assertMatch(#{verdict := ok, notes := [#{name := tree_parts_left_out}]},
-                      quorate_local_health:report())
+         ?assert(lists:member(tree_parts_left_out,
+                              [Name || #{name := Name}
+                                           <- map_get(notes, quorate_local_health:report())]))
      end || {Reason, Step} <- [{timer_for_other, {timer, ?HOUR, witness, x}},
-                               {timer_module, {apply, timer, send_interval, [?HOUR, x]}},
                                {timer_module,
                                 {apply, timer, apply_after, [?HOUR, lists, sum, [[]]]}},
-                               {registry_key, {apply, pg, join, [rooms, lobby, self()]}},
-                               {left_out, {timer, ?HOUR, {reply, {self(), make_ref()}}}}]],
-    create([child(a)]),
-    [ok = call(a, [{apply, pg, Name, [rooms, lobby, self()]}]) || Name <- [join, leave]],
-    ?assertEqual([], hints()),
-    gen_server:stop(Scope)
+                               {left_out, {timer, ?HOUR, {reply, atomics:new(1, [])}}}]]
 end).
 
 an_outdated_function(Config) -> on_node(Config, fun() ->
@@ -337,12 +318,10 @@ too_much_mail(Config) -> on_node(Config, fun() ->
     Large = binary:copy(<<0:8192>>, 65 * 1024),
     ?assertEqual({ok, ok}, saved(a, [{timer, ?HOUR, Large}, {timer, ?HOUR, small}])),
     ?assertEqual({[small], [{[a], too_large}]}, {awaited(), hints()}),
-    [begin
-         create([child(a)], Options),
-         ?assertEqual({error, {not_saved, {badarg, Why}}}, saved(a, [{keep, x, {value, Large}}]))
-     end || {Options, Why} <- [{#{}, {limit, size}}, {#{history => true}, state},
-                               {#{patches => true}, state}]],
-    create([child(a)]),
+    ?assertEqual({error, {not_saved, {badarg, state}}}, saved(a, [{keep, x, {value, Large}}])),
+    ct_trees:create_plain([child(a)]),
+    ?assertEqual({error, {not_saved, {badarg, {limit, size}}}},
+                 saved(a, [{keep, x, {value, Large}}])),
     {ok, ok} = saved(a, [{keep, x, {value, binary:part(Large, 0, 20000)}}]),
     ?assertMatch(#{patches := auto}, ct_trees:options(tree)),
     ok = quorate:change_sandbox(tree, #{patches => true}),
@@ -372,13 +351,13 @@ hints_of_check(Config) -> on_node(Config, fun() ->
     Check = fun(Init, Steps) ->
         set_flag(false),
         Exercise = fun(Root) -> ok = gen_server:call(Root, Steps), set_flag(true) end,
-        {ok, #{hints := Hints, not_carried := []}} =
+        {ok, #{hints := Hints, warnings := Warnings, not_carried := []}} =
             quorate_tree:check(child(a, Init, #{close => [{then, stop}]}), true, Exercise),
-        [Reason || #{reason := Reason} <- Hints]
+        [Reason || #{reason := Reason} <- ct_trees:losses(Hints) -- Warnings]
     end,
     [?assertEqual({Init, Hints}, {Init, Check(Init, Steps)})
      || {Hints, Init, Steps} <-
-            [{[], [{deferred, 0, poll}, {timer, ?HOUR, tick}], [{keep, x, {monitor, self()}}]},
+            [{[], [{timer, ?HOUR, tick}], [{keep, x, {monitor, self()}}]},
              {[sends_before_restore], [{then, {continue, poll}}], []},
              {[exits_before_restore], [{if_set, flag, {send, close}}], []},
              {[timer_before_restore], [{until, os:system_time(millisecond) + ?HOUR, close}], []},

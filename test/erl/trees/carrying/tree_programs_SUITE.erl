@@ -4,7 +4,7 @@
 %%
 %% The result doesn't depend on the machine's speed: a message is labeled with its origin, and only
 %% messages of one origin have an order. Only timers of an hour are canceled. ct_random_waits has
-%% the programs of durable trees.
+%% the programs of trees.
 -module(tree_programs_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
@@ -102,7 +102,7 @@ pick(List) -> lists:nth(rand:uniform(length(List)), List).
 %% Returns what each process has received by its origin, both as logged and as witnessed, and the
 %% timers that are left.
 run(Program, Move) ->
-    ct_trees:create([child(Name, [{timer, ?HOUR, {tick, Name}}], #{}) || Name <- ?NAMES]),
+    ct_waits:create([child(Name, [{timer, ?HOUR, {tick, Name}}], #{}) || Name <- ?NAMES]),
     Members = lists:foldl(fun(Step, Acc) -> Next = step(Step, Acc), Move(), Next end, #{}, Program),
     Later = os:system_time(millisecond) + ?HOUR div 2,
     ?awaitMatch([], [Each || {Type, _, Due} = Each <- ct_waits:waits(),

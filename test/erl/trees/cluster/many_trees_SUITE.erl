@@ -38,8 +38,7 @@ shared_processes_are_not_listed(Config) ->
              {ok, 1} = quorate:call(Id, add, ?WAIT),
              ok = quorate:checkpoint_now(Id, ?WAIT),
              true = ct_releases:sleep(Id)
-         end || {Id, Options} <- [{plain, #{checkpoint => #{}}}, {tree, #{tree => true}},
-                                  {durable, #{tree => #{durable => true}}}]],
+         end || {Id, Options} <- [{plain, #{checkpoint => #{}}}, {tree, #{tree => true}}]],
         Delivered = erlang:trace_delivered(all),
         receive {trace_delivered, all, Delivered} -> ok end,
         {_, Events} = process_info(self(), messages),
@@ -93,7 +92,7 @@ saves_and_restores_fall_behind(Config) -> on(worker("w", Config), fun() ->
     ?awaitMatch([_], notes(saves_behind)),
     ?awaitMatch([_], notes(restores_behind)),
     Saved = quorate:recover_state(tree),
-    2 = ct_trees:call([], add),
+    2 = ct_trees:unsaved([], add),
     timer:sleep(500), % ten intervals
     ?assertEqual(Saved, quorate:recover_state(tree)),
     ?assertMatch({ok, #{status := starting}}, quorate:sandbox(sleeper)),
@@ -110,7 +109,7 @@ a_saver_that_waits_gives_up_its_turn(Config) -> on(worker("w", Config), fun() ->
 end).
 
 gives_up_its_turn(Spec, Send) ->
-    ct_trees:create(Spec, #{tree => #{durable => true}, checkpoint => #{interval => 50}}),
+    ct_trees:create(Spec, #{tree => true, checkpoint => #{interval => 50}}),
     %% A saver that is past its snapshot would need no new turn, so only a later one may meet this.
     ok = sys:suspend(quorate_save_throttle),
     {ok, Sandbox, _} = quorate_node_table:sandbox(<<"tree">>),

@@ -184,8 +184,7 @@ appointments(Bank, N) ->
 
 issue(Options) ->
     Ids = [integer_to_binary(erlang:unique_integer([positive])) || _ <- lists:seq(1, 12)],
-    [until_ok(fun() -> ct_voucher:issue(Id, #{Option => true}, Options) end)
-     || Id <- Ids, Option <- [pick([save_calls, durable])]],
+    [until_ok(fun() -> ct_voucher:issue(Id, #{}, Options) end) || Id <- Ids],
     Ids.
 
 %% Each host tries each voucher, around the beginning of the next fault.
@@ -212,7 +211,7 @@ use(Way, Diary) ->
 
 open_till(Till) ->
     Options = maps:from_list([{app, shop} || Till =:= deployed]),
-    All = maps:merge(?WAIT#{tree => #{durable => true}}, Options),
+    All = maps:merge(?WAIT#{tree => true}, Options),
     until_ok(fun() -> quorate:ensure_sandbox(Till, ct_till:child(Till), All) end).
 
 pay(Till, Acknowledged, Attempts) ->

@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% Unchanged trees on three nodes: a plain and an isolated one, which keep their state through each
-%% event. Only the loss of a node follows a saved call.
+%% Unchanged trees on three nodes: an ordinary and an isolated one, which keep their state through
+%% each event.
 -module(tree_cluster_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
@@ -19,7 +19,8 @@ all() -> [{group, workers}, {group, takeovers}].
 groups() ->
     [{workers, [], [moves_drains_and_sleep, isolation, no_rebalancing_while_not_carried,
                     a_buffer_is_flushed_once, the_largest_state, only_changes_are_written,
-                    a_deployment, a_stopping_node, a_lost_node, a_backup]},
+                    a_deployment, a_stopping_node, a_heartbeat_waits_for_the_failover,
+                    a_lost_node, a_backup]},
      {takeovers, [], [a_takeover]}].
 
 init_per_group(workers, Given) ->
@@ -38,7 +39,7 @@ moves_drains_and_sleep(Config) -> with_banks(#{}, Config, fun([First, Second, Th
     ok = quorate:uncordon(Second),
     survive(fun ct_releases:sleep/1),
     survive(fun(Bank) -> ok = quorate:checkpoint_now(Bank, ?WAIT),
-                         [true = run(Bank, kill, [Id], #{}) || Id <- [a, b, c]] end),
+                         [true = run(Bank, kill, [Id], #{save => false}) || Id <- [a, b, c]] end),
     Callers = [ct_trees:async(fun() ->
                    [{ok, ok} = quorate:call({Bank, b}, {N, 0}, ?WAIT#{save => N rem 2 =:= 0})
                     || N <- lists:seq(1, 100)]
@@ -63,16 +64,15 @@ isolation(Config) -> with_banks(#{}, Config, fun(_) ->
                   Run(fun() -> ct_bank:transfer(isolated, 1, a, b), error(Make()) end))
      || Make <- [fun erlang:self/0, fun() -> #{'__struct__' => 'Elixir.File.Error'} end]],
     ?assertEqual([], bookings(isolated)),
-    ?assertMatch({error, {not_carried, [#{path := [a], reason := reference}]}},
-                 Run(fun() -> gen_server:call(isolated_a, make_ref()) end)),
-    await_note(trees_not_carried, "child a (ct_bank), field state._: it has a reference"),
+    ?assertMatch({error, {not_carried, [#{path := [a], reason := table}]}},
+                 Run(fun() -> gen_server:call(isolated_a, ets:whereis(ac_tab)) end)),
+    await_note(trees_not_carried, "child a (ct_bank), field state._: it has a table"),
     ok = quorate:change_sandbox(isolated, #{tree => #{children => #{a => keep}}}),
     ?awaitMatch({ok, #{not_carried := [], rollbacks := 2}}, quorate_tree:info(isolated)),
     ?assertEqual(ok, quorate_tree:reset(isolated, a)),
     ?assertEqual([], bookings(isolated))
 end).
 
-%% Saved calls continue while a tree gets the option `patches'.
 only_changes_are_written(Config) -> with_banks(#{}, Config, fun([First, Second | _]) ->
     [begin
          book(Bank, #{save => true}),
@@ -82,8 +82,7 @@ only_changes_are_written(Config) -> with_banks(#{}, Config, fun([First, Second |
          {ok, ok} = quorate:call({Bank, b}, {binary:copy(<<"large">>, 4000), 0}, ?WAIT),
          Checkpoint = ct_trees:async(fun() -> quorate:checkpoint_now(Bank, ?WAIT) end),
          book(Bank, #{save => true}),
-         ?assertEqual(ok, ct_trees:result(Checkpoint)),
-         ?assertMatch(#{patches := auto}, ct_trees:options(Bank))
+         ?assertEqual(ok, ct_trees:result(Checkpoint))
      end || Bank <- ?BANKS],
     survive(fun(Bank) -> move(Bank, First), move(Bank, Second) end),
     survive(fun ct_releases:sleep/1)
@@ -95,7 +94,8 @@ no_rebalancing_while_not_carried(Config) -> with_banks(#{}, Config, fun([First |
     {Stuck, Free} = lists:partition(fun(N) -> N rem 3 > 0 end, Ids),
     [{ok, _} = quorate:create_sandbox(N, {ct_plant, start_link, [0]}, ?WAIT#{tree => true})
      || N <- Ids],
-    [{ok, ok} = quorate:call(N, fun(_) -> make_ref() end) || N <- Stuck],
+    Table = fun(_) -> ets:whereis(ac_tab) end,
+    [{ok, ok} = quorate:call({N, []}, Table, #{save => false}) || N <- Stuck],
     [ok = quorate:uncordon(Node) || Node <- Others],
     Workers = fun(Some) -> lists:usort([worker_of(N) || N <- Some]) end,
     await(rebalanced, fun() -> ok = quorate:rebalance_cluster(),
@@ -127,7 +127,7 @@ a_buffer_is_flushed_once(Config) ->
         %% A buffer that can't be carried doesn't return, so it has to be flushed.
         {ok, _} = quorate:create_sandbox(tree, Buffer, Options),
         move(tree, First),
-        [ok = ct_trees:call([], Line) || Line <- ["c", make_ref()]],
+        [ok = ct_trees:unsaved([], Line) || Line <- ["c", atomics:new(1, [])]],
         move(tree, Second),
         ?assertEqual({ok, <<"abc">>}, file:read_file(File)),
         ct_trees:remove(),
@@ -144,7 +144,7 @@ the_largest_state(Config) ->
         ct_trees:create([ct_plant:server(Id, <<>>) || Id <- [a, b]]),
         move(tree, First),
         ?assertEqual([{ok, ok}, {ok, ok}], [Fill(a, 31), Fill(b, 32)]),
-        ?assertEqual({error, {not_saved, {badarg, {limit, size}}}}, Fill(a, 33)),
+        ?assertEqual({error, {not_saved, {badarg, state}}}, Fill(a, 33)),
         ct_trees:lose(),
         move(tree, Second),
         ?assertEqual([31, 32], Sizes()),
@@ -160,7 +160,7 @@ a_deployment(Config) ->
         _ = ct_releases:healthy(bank, #{canary => 100, auto_revert => false}),
         ?assertEqual({Before, [node(), node()]}, {[bookings(Bank) || Bank <- ?BANKS],
                                                   [worker_of(Bank) || Bank <- ?BANKS]}),
-        [true = run(Bank, kill, [a], #{}) || Bank <- ?BANKS],
+        [true = run(Bank, kill, [a], #{save => false}) || Bank <- ?BANKS],
         ?awaitMatch({ok, #{status := paused, failures := #{crashes := #{new := 2}}}},
                     quorate_deployment:status(bank)),
         {ok, _} = quorate_supervisor:start_link(#{name => rooms, registry => quorate_tree,
@@ -191,6 +191,28 @@ a_stopping_node(Config) ->
         ok = application:stop(quorate)
     end),
     ?assertEqual(1, on(hd(?config(workers, Config)), fun() -> ct_trees:state(child) end)).
+
+%% Both deadlines pass before the tree runs again. The call cancels only the first.
+a_heartbeat_waits_for_the_failover(Config) ->
+    #{node := Node} = Doomed = worker("doomed", "1", Config),
+    First = hd(?config(workers, Config)),
+    Others = [Each || #{node := Each} <- ?config(workers, Config)],
+    on(First, fun() ->
+        ct_trees:create(ct_waiter:child(a)),
+        ?awaitMatch({ok, _}, quorate:move_sandbox(tree, Node, ?WAIT)),
+        [ok = quorate:cordon(Each) || Each <- Others],
+        ok = ct_trees:call([], [{keep, x, {timer, 3000, silence}}, {timer, 3001, other}])
+    end),
+    ok = quorate_ct:kill_node(?config(context, Config), Doomed),
+    on(First, fun() ->
+        ?awaitMatch({ok, #{status := unplaced}}, quorate:sandbox(tree)),
+        Beat = ct_trees:async(fun() -> ct_trees:call([], [{cancel, x}]) end),
+        timer:sleep(3100),
+        [ok = quorate:uncordon(Each) || Each <- Others],
+        ok = ct_trees:result(Beat),
+        ?awaitMatch([{canceled, x, true}, other], ct_trees:state([])),
+        ct_trees:remove()
+    end).
 
 a_lost_node(Config) ->
     [First, _, Last] = ?config(workers, Config),

@@ -152,10 +152,7 @@ format_1(Config) ->
     {ok, Bytes} = file:read_file(fixture()),
     on_node(Config, fun() ->
         Start = fun(Value) ->
-            create(fixture_tree()),
-            sleep(),
-            {ok, #{epoch := Epoch}} = quorate:sandbox(tree),
-            {ok, _} = quorate_writer:write(tree, Epoch, Value, #{seq => 100}),
+            ct_trees:create_stored(fixture_tree(), Value),
             quorate:wake(tree)
         end,
         {ok, _} = Start(binary_to_term(Bytes)),

@@ -21,12 +21,13 @@ cases() ->
     [each_state_is_converted_once, a_failed_conversion_logs_its_stack,
      conversions_replace_old_functions, configured_rules, ensure_warns_once, mistaken_rules,
      an_unknown_rule_fails_no_start, fields_from_init, hints_about_sources,
-     workers_of_handle_continue, an_adapter_declares_who_converts, a_durable_tree_does_not_guess,
-     a_skipped_state_is_copied, a_copy_gives_way].
+     workers_of_handle_continue, an_adapter_declares_who_converts, a_tree_does_not_guess].
 
 each_state_is_converted_once(Config) -> on_node(Config, fun() ->
-    Converting = ["save(S) -> S.", "restore(#{n := 1}, F) -> F#{n := 100}; restore(S, _) -> S."],
-    Other = ["save(#{n := N}) -> N.", "restore(_, F) -> F#{n := 100}."],
+    Converting = ["converted_by() -> adapter.", "save(S) -> S.",
+                  "restore(#{n := 1}, F) -> F#{n := 100}; restore(S, _) -> S."],
+    Other = ["converted_by() -> adapter.", "save(#{n := N}) -> N.",
+             "restore(_, F) -> F#{n := 100}."],
     [begin
          game(1, "#{n => 1}", []),
          adapter(Before),
@@ -35,17 +36,15 @@ each_state_is_converted_once(Config) -> on_node(Config, fun() ->
          game(2, "#{n => 0, new => key}", [?HUNDREDFOLD]),
          adapter(After),
          ?assertEqual(#{n => 100, new => key}, state(g)),
-         ?assertEqual(Notes, notes(code_change_skipped)),
          cycle(),
          ?assertMatch(#{n := 100}, state(g)),
          sleep(),
          game(1, "#{n => 1}", []),
          ?assertEqual({error, {start_failed, {cannot_restore, [g], {newer_state, 2, 1}}}},
                       quorate:wake(tree)),
-         ok = ct_trees:remove(),
-         ok = quorate_server_findings:clear(<<"tree">>, skipped)
-     end || {Before, After, Notes} <- [{?SAME, ?SAME, 0}, {?SAME, Converting, 1}, {Other, Other, 1},
-                                       {none, Converting, 1}]]
+         ok = ct_trees:remove()
+     end || {Before, After} <- [{?SAME, ?SAME}, {?SAME, Converting}, {Other, Other},
+                                {none, Converting}]]
 end).
 
 %% No save has seen the declaration.
@@ -56,7 +55,7 @@ an_adapter_declares_who_converts(Config) -> on_node(Config, fun() ->
     [begin
          ok = sleep_through_release(Before, After, true),
          ?assertMatch(#{n := Expected}, state(g)),
-         ?assertEqual({0, []}, {notes(code_change_skipped), ct_trees:aside()}),
+         ?assertEqual([], ct_trees:aside()),
          cycle(),
          ?assertMatch(#{n := Expected}, state(g)),
          sleep(),
@@ -68,44 +67,13 @@ an_adapter_declares_who_converts(Config) -> on_node(Config, fun() ->
                                           {?SAME, Tenfold, 50}, {Tenfold, Tenfold, 50}]]
 end).
 
-a_durable_tree_does_not_guess(Config) -> on_node(Config, fun() ->
-    ok = sleep_through_release(?SAME, ?EDITED, #{durable => true}),
+a_tree_does_not_guess(Config) -> on_node(Config, fun() ->
+    ok = sleep_through_release(?SAME, ?EDITED, #{}),
     ?assertEqual({error, {start_failed, {cannot_restore, [g], {needs_converted_by, game_adapter}}}},
                  quorate:wake(tree)),
     ?assertMatch([_ | _], logged("define converted_by/0 in game_adapter")),
     adapter([?DECLARED | ?EDITED]),
     ?awaitMatch({ok, #{n := 500}}, quorate:call({tree, g}, get))
-end).
-
-a_skipped_state_is_copied(Config) -> on_node(Config, fun() ->
-    ok = sleep_through_release(?SAME, ?EDITED, true),
-    {ok, ok} = ct_trees:saved(g, {put, n, 6}),
-    cycle(),
-    ?assertMatch([#{n := 5}], copies()),
-    sleep(),
-    game(3, "#{}", [?HUNDREDFOLD]),
-    adapter(?SAME),
-    {ok, ok} = ct_trees:saved(g, {put, n, 7}),
-    ?assertMatch([#{n := 6}], copies()),
-    ok = quorate_tree:discard(tree, g),
-    ?assertEqual([], copies()),
-    quorate_server_findings:clear(<<"tree">>, skipped)
-end).
-
-a_copy_gives_way(Config) -> on_node(Config, fun() ->
-    Fill = fun(MiB) -> ct_trees:saved(g, {put, cache, <<0:(MiB bsl 20)/unit:8>>}) end,
-    game(1, "#{}", []),
-    adapter(?SAME),
-    create([?GAME]),
-    {ok, ok} = Fill(8),
-    sleep(),
-    game(2, "#{}", [?HUNDREDFOLD]),
-    adapter(?EDITED),
-    {ok, ok} = Fill(0),
-    ?assertEqual([{[g], unconverted}], ct_trees:aside()),
-    ?assertEqual({ok, ok}, Fill(57)),
-    ?assertMatch({[], [_ | _]}, {ct_trees:aside(), logged("too large to keep")}),
-    quorate_server_findings:clear(<<"tree">>, skipped)
 end).
 
 sleep_through_release(Before, After, Options) ->
@@ -116,11 +84,6 @@ sleep_through_release(Before, After, Options) ->
     sleep(),
     game(2, "#{n => 0, cache => []}", [?HUNDREDFOLD]),
     adapter(After).
-
-copies() ->
-    {ok, Value, _} = quorate:recover_state(tree),
-    {ok, States} = quorate_tree:decode(Value),
-    [State || #{status := unconverted, state := State} <- States].
 
 a_failed_conversion_logs_its_stack(Config) -> on_node(Config, fun() ->
     game(1, "secret", []),
@@ -152,7 +115,7 @@ configured_rules(Config) -> on_node(Config, fun() ->
     [1, 1] = [call(Id, add) || Id <- [a, b]],
     sleep(),
     rules([{a, fresh}, {b, fresh}, {of_another_tree, keep}]),
-    ?assertEqual({0, 1, []}, {state(a), state(b), ct_trees:info(hints)}),
+    ?assertEqual({0, 1, []}, {state(a), state(b), ct_trees:losses()}),
     ?assertEqual({error, {badarg, {tree, children}}},
                  quorate:change_sandbox(tree, #{tree => #{children => #{a => {from_init, [x]}}}})),
     [?assertMatch({error, "quorate: tree_rules " ++ _}, quorate_tree_config:check(Wrong))
@@ -178,7 +141,7 @@ mistaken_rules(Config) -> on_node(Config, fun() ->
     create(Children, #{tree => Rules}),
     1 = call(cache, add),
     cycle(),
-    ?assertEqual({1, Expected}, {state(cache), hints(ct_trees:info(hints))}),
+    ?assertEqual({1, Expected}, {state(cache), hints(ct_trees:losses())}),
     ?assertMatch([_, _, _], logged("the rule for .* cache"))
 end).
 
@@ -188,7 +151,8 @@ an_unknown_rule_fails_no_start(Config) -> on_node(Config, fun() ->
     ok = quorate:change_sandbox(tree, #{tree => #{children => #{a => ignore}}}),
     ?awaitMatch([_], logged("ignore is no rule")),
     ct_trees:lose(),
-    ?assertEqual({1, [{rule_unknown, [ignore]}]}, {state(a), hints(ct_trees:info(hints))})
+    ?assertEqual({1, [{rule_unknown, [ignore]}]},
+                 {ct_trees:unsaved(a, get), hints(ct_trees:losses())})
 end).
 
 fields_from_init(Config) -> on_node(Config, fun() ->
@@ -200,9 +164,9 @@ fields_from_init(Config) -> on_node(Config, fun() ->
     ok = application:set_env(shop, token, <<"valid">>),
     rules(#{a => {from_init, [token, [api, 2, key], tokn]}}),
     ?assertEqual(Make(<<"valid">>, 5), state(a)),
-    ?assertEqual([{rule_field, [tokn]}], hints(ct_trees:info(hints))),
+    ?assertEqual([{rule_field, [tokn]}], hints(ct_trees:losses())),
     ok = quorate:change_sandbox(tree, #{tree => #{children => #{a => keep}}}),
-    ?awaitMatch([{rule_overridden, []}], hints(ct_trees:info(hints)))
+    ?awaitMatch([{rule_overridden, []}], hints(ct_trees:losses()))
 end).
 
 hints_about_sources(Config) -> on_node(Config, fun() ->
@@ -286,7 +250,7 @@ rules(Rules) -> application:set_env(quorate, tree_rules, Rules).
 
 check(Children, Options, Exercise) ->
     {ok, #{hints := Hints}} = quorate_tree:check(ct_plant:tree(Children), Options, Exercise),
-    hints(Hints).
+    hints(ct_trees:losses(Hints)).
 
 hints(Hints) -> lists:sort([{Reason, Field} || #{reason := Reason, field := Field} <- Hints]).
 

@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% Durable trees in planned events: deployments, stops during a long poll, and changes of the option
-%% `durable'. One worker has version 1 of the applications, and the other has version 2.
+%% Trees in planned events: deployments, stops during a long poll, and changes of the option
+%% `wake_for_timers'. One worker has version 1 of the applications, and the other has version 2.
 -module(tree_deployments_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
@@ -11,7 +11,6 @@
 
 -define(MS, 30000).
 -define(WAIT, #{timeout => ?MS}).
--define(DURABLE, #{durable => true}).
 %% A frozen tree would keep a caller waiting for at least 5 s.
 -define(ANSWER_MS, 3500).
 
@@ -20,7 +19,7 @@ suite() -> [{timetrap, {seconds, 120}}].
 all() ->
     [an_acknowledged_end_survives_a_rollback, dropping_writes_undoes_an_end,
      a_room_that_has_ended_is_absent, a_long_poll_freezes_no_move, a_long_poll_keeps_a_tree_awake,
-     a_sleeper_with_a_timer_wakes_once, turning_durable_off_warns, a_long_poll_freezes_no_shutdown].
+     a_sleeper_with_a_timer_wakes_once, a_long_poll_freezes_no_shutdown].
 
 init_per_suite(Given) ->
     Started = [{context, quorate_ct:start(tree_deployments)} | Given],
@@ -110,32 +109,16 @@ a_long_poll_freezes_no_shutdown(Config) ->
     end).
 
 a_sleeper_with_a_timer_wakes_once(Config) -> on_old(Config, fun() ->
-    Changes = [{timed, ?DURABLE}, {waking, #{wake_for_timers => true}}, {idle, ?DURABLE},
-               {lazy, ?DURABLE#{wake_for_timers => false}}],
-    [create(Id, #{tree => true}) || {Id, _} <- Changes],
-    [true = call(Id, {timer, 3600000, {add, 1}}) || Id <- [timed, waking, lazy]],
+    Wakes = #{wake_for_timers => true},
+    Changes = [{timed, Wakes}, {idle, Wakes}, {lazy, true}],
+    [create(Id, #{tree => #{wake_for_timers => false}}) || {Id, _} <- Changes],
+    [true = call(Id, {timer, 3600000, {add, 1}}) || Id <- [timed, lazy]],
     [ct_releases:sleep(Id) || {Id, _} <- Changes],
     [ok = quorate:change_sandbox(Id, #{tree => Tree}) || {Id, Tree} <- Changes],
-    ?assertEqual([running, running, sleeping, sleeping], [status(Id) || {Id, _} <- Changes]),
+    ?assertEqual([running, sleeping, sleeping], [status(Id) || {Id, _} <- Changes]),
     ct_releases:sleep(timed),
-    ok = quorate:change_sandbox(timed, #{tree => ?DURABLE}),
+    ok = quorate:change_sandbox(timed, #{tree => Wakes}),
     ?assertEqual(sleeping, status(timed))
-end).
-
-turning_durable_off_warns(Config) -> on_old(Config, fun() ->
-    [create(Id, #{}) || Id <- [careful, hasty]],
-    ok = ct_trees:follow_log(),
-    Kept = #{durable => false, save_calls => true, wake_for_timers => true},
-    ok = quorate:change_sandbox(careful, #{tree => Kept}),
-    ok = quorate:change_sandbox(hasty, #{tree => #{durable => false}}),
-    ok = logger:remove_primary_filter(ct_trees),
-    [Text] = [Each || {logged, Each} <- element(2, process_info(self(), messages)),
-                      string:find(Each, "no longer durable") =/= nomatch],
-    ?assertEqual([], [Word || Word <- ["hasty", "save_calls", "wake_for_timers"],
-                              string:find(Text, Word) =:= nomatch]),
-    ok = call(careful, {add, 1}),
-    {ok, Value, _} = quorate:recover_state(careful),
-    ?assertMatch({ok, [#{state := #{credit := 60}}]}, quorate_tree:decode(Value))
 end).
 
 %% Internals
@@ -159,7 +142,7 @@ on_old(Config, Fun) -> quorate_ct:on(?config(old, Config), fun() -> _ = Fun(), o
 deploy(App, Options) -> healthy(App, Options#{canary => 100, auto_revert => false}).
 
 create(Id, Options) ->
-    All = maps:merge(?WAIT#{tree => ?DURABLE}, Options),
+    All = maps:merge(?WAIT#{tree => true}, Options),
     {ok, _} = quorate:ensure_sandbox(Id, ct_till:child(Id), All),
     ok = call(Id, {add, 5}).
 

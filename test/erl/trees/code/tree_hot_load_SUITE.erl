@@ -9,8 +9,7 @@
 -import(ct_trees, [on_node/2, cycle/0, save/0]).
 
 -define(TILL, {via, quorate_tree, tree}).
--define(DURABLE, #{durable => true}).
--define(KINDS, [?DURABLE, #{}, #{carry => state}]).
+-define(KINDS, [#{}, #{}, #{carry => state}]).
 -define(MS, 30000).
 
 -include("../ct_trees.hrl").
@@ -19,11 +18,10 @@ cases() ->
     [each_kind_of_message_meets_a_converted_state, siblings_keep_their_states,
      what_new_code_did_to_an_old_state_is_not_saved, a_call_during_the_load_fails,
      a_sleep_saves_the_old_version,
-     other_trees_warn, change_code_is_the_conversion, change_code_after_a_save,
+     change_code_is_the_conversion, change_code_after_a_save,
      change_code_after_a_debugger, change_code_after_the_restart,
      a_suspended_server_stays, so_do_its_siblings,
      a_downgrade_refuses_calls, what_old_code_did_to_a_new_state_is_not_saved,
-     a_plain_tree_reports_a_downgrade,
      a_downgrade_may_convert_first, an_appup_needs_a_new_vsn, a_vsn_of_one_character,
      an_adapter_meets_only_its_own_state,
      a_reloader_restarts_nothing, without_code_change_nothing_restarts, restarts_take_turns,
@@ -32,7 +30,7 @@ cases() ->
 each_kind_of_message_meets_a_converted_state(Config) -> on_node(Config, fun() ->
     Add = {add, 1},
     [begin
-         Wrapper = create(?DURABLE),
+         Wrapper = create(#{}),
          ok = ct_till:load(2),
          _ = Send(Wrapper),
          ?assertEqual({6.0, [{1, 2}]}, seen()),
@@ -49,7 +47,7 @@ end).
 
 siblings_keep_their_states(Config) -> on_node(Config, fun() ->
     ok = ct_till:load(1, #{machine => true}),
-    _ = ct_trees:create([ct_till:child(tree), ct_plant:server(a, 0)], #{tree => ?DURABLE}),
+    _ = ct_trees:create([ct_till:child(tree), ct_plant:server(a, 0)], #{tree => true}),
     ok = call({add, 5}),
     1 = ct_trees:call(a, add),
     ok = ct_till:load(3, #{machine => true}),
@@ -59,7 +57,7 @@ end).
 
 %% The wrapper can't hold back a message to a child's pid.
 what_new_code_did_to_an_old_state_is_not_saved(Config) -> on_node(Config, fun() ->
-    _ = create(?DURABLE),
+    _ = create(#{}),
     Pid = call(pid),
     ok = ct_till:load(2),
     Pid ! {add, 1},
@@ -70,7 +68,7 @@ end).
 
 %% Its reply may come from new code, even if it has changed nothing.
 a_call_during_the_load_fails(Config) -> on_node(Config, fun() ->
-    _ = create(?DURABLE),
+    _ = create(#{}),
     ?assertEqual({5.0, []}, seen()),
     Barrier = ct_trees:barrier(),
     Caller = ct_trees:async(fun() -> quorate:call({tree, []}, {run, Barrier}, ?MS) end),
@@ -88,21 +86,6 @@ a_sleep_saves_the_old_version(Config) -> on_node(Config, fun() ->
          _ = cycle(),
          ?assertEqual({5.0, [{1, 2}]}, seen())
      end || Tree <- ?KINDS]
-end).
-
-other_trees_warn(Config) -> on_node(Config, fun() ->
-    _ = create(#{}),
-    Pid = call(pid),
-    ok = ct_trees:follow_log(),
-    ok = ct_till:load(2),
-    ?assertEqual(Pid, call(pid)),
-    save(),
-    ct_trees:await_log("sys:change_code"),
-    ?assertEqual([new_code], hints()),
-    ?assertEqual(Pid, call(pid)),
-    _ = cycle(),
-    ?assertEqual({5.0, [{1, 2}]}, seen()),
-    ?assertEqual([], hints())
 end).
 
 change_code_is_the_conversion(Config) -> on_node(Config, fun() ->
@@ -142,7 +125,7 @@ end).
 %% The script of an upgrade can't know that a call has come first.
 change_code_after_the_restart(Config) -> on_node(Config, fun() ->
     [begin
-         _ = create(?DURABLE, Options),
+         _ = create(#{}, Options),
          ok = ct_till:load(2, Options),
          Pid = call(pid),
          ok = change_code(Pid, 1),
@@ -154,7 +137,7 @@ change_code_after_the_restart(Config) -> on_node(Config, fun() ->
 end).
 
 a_suspended_server_stays(Config) -> on_node(Config, fun() ->
-    _ = create(?DURABLE),
+    _ = create(#{}),
     Pid = call(pid),
     Pid ! {add, 1},
     ok = sys:suspend(Pid),
@@ -175,7 +158,7 @@ end).
 so_do_its_siblings(Config) -> on_node(Config, fun() ->
     ok = ct_till:load(1),
     Other = (ct_till:child({tree, other}))#{id := other},
-    _ = ct_trees:create([ct_till:child(tree), Other], #{tree => ?DURABLE}),
+    _ = ct_trees:create([ct_till:child(tree), Other], #{tree => true}),
     ok = call({add, 5}),
     {First, Second} = {call(pid), ct_trees:call(other, pid)},
     ok = sys:suspend(Second),
@@ -187,7 +170,7 @@ so_do_its_siblings(Config) -> on_node(Config, fun() ->
 end).
 
 a_downgrade_refuses_calls(Config) -> on_node(Config, fun() ->
-    Wrapper = create(?DURABLE),
+    Wrapper = create(#{}),
     ok = ct_till:load(2),
     Pid = call(pid),
     run_script([]),
@@ -234,32 +217,13 @@ what_old_code_did_to_a_new_state_is_not_saved(Config) -> on_node(Config, fun() -
          ?awaitMatch({ok, _}, quorate:await_sandbox(tree)),
          ct_trees:lose(),
          ?assertEqual({Tree, {5.0, []}}, {Tree, seen()})
-     end || Tree <- [?DURABLE, #{}]]
-end).
-
-%% It keeps answering, so only health shows that it is no longer saved.
-a_plain_tree_reports_a_downgrade(Config) -> on_node(Config, fun() ->
-    _ = create(#{}, #{}, 2),
-    save(),
-    ok = ct_trees:follow_log(),
-    ok = ct_till:load(1),
-    _ = call(pid),
-    _ = quorate:checkpoint_now(tree),
-    ?awaitMatch([_], not_converted()),
-    ct_trees:await_log("isn't saved until it restarts"),
-    ok = ct_till:load(2),
-    _ = call(pid),
-    _ = quorate:checkpoint_now(tree),
-    ?assertMatch([_], not_converted()),
-    ct_trees:lose(),
-    ?assertEqual({5.0, []}, seen()),
-    ?awaitMatch([], not_converted())
+     end || Tree <- [#{}, #{}]]
 end).
 
 an_appup_needs_a_new_vsn(Config) -> on_node(Config, fun() ->
     Without = #{declared => []},
     Advanced = [{code_change, up, [{till, []}]}],
-    _ = create(?DURABLE, Without),
+    _ = create(#{}, Without),
     ok = ct_trees:follow_log(),
     ok = ct_till:load(1, Without#{edit => 1}),
     run_script([]),
@@ -278,20 +242,14 @@ an_appup_needs_a_new_vsn(Config) -> on_node(Config, fun() ->
 end).
 
 a_vsn_of_one_character(Config) -> on_node(Config, fun() ->
-    Upgrade = fun() ->
-        _ = create(?DURABLE, #{declared => ["-vsn(\"1\")."]}),
-        ok = ct_till:load(2, #{declared => ["-vsn(\"2\")."]}),
-        seen()
-    end,
-    ok = ct_trees:follow_log(),
-    ?assertEqual({5.0, [{$1, 2}]}, Upgrade()),
-    ct_trees:await_log("may have been declared as -vsn(\"1\")"),
-    ?assertEqual({5.0, [{"1", 2}]}, ct_trees:with_defaults(Upgrade))
+    _ = create(#{}, #{declared => ["-vsn(\"1\")."]}),
+    ok = ct_till:load(2, #{declared => ["-vsn(\"2\")."]}),
+    ?assertEqual({5.0, [{"1", 2}]}, seen())
 end).
 
 %% This is the order of a relup.
 a_downgrade_may_convert_first(Config) -> on_node(Config, fun() ->
-    _ = create(?DURABLE),
+    _ = create(#{}),
     ok = ct_till:load(2),
     Pid = call(pid),
     ok = sys:suspend(Pid),
@@ -305,7 +263,7 @@ end).
 
 %% Its save/1 would put the new version on the old state.
 an_adapter_meets_only_its_own_state(Config) -> on_node(Config, fun() ->
-    _ = create(?DURABLE#{children => #{till => ?MODULE}}),
+    _ = create(#{children => #{till => ?MODULE}}),
     ok = ct_till:load(2, #{code_change => false}),
     _ = cycle(),
     ?assertEqual({5.0, [{1, 2}]}, seen())
@@ -313,7 +271,7 @@ end).
 
 %% As Phoenix's code reloader does, this removes the module before it compiles it again.
 a_reloader_restarts_nothing(Config) -> on_node(Config, fun() ->
-    _ = create(?DURABLE),
+    _ = create(#{}),
     Pid = call(pid),
     Remove = fun() ->
         Pid ! {add, 1},
@@ -333,7 +291,7 @@ a_reloader_restarts_nothing(Config) -> on_node(Config, fun() ->
 end).
 
 without_code_change_nothing_restarts(Config) -> on_node(Config, fun() ->
-    _ = create(?DURABLE),
+    _ = create(#{}),
     Pid = call(pid),
     ok = ct_till:load(2, #{code_change => false}),
     ?assertEqual(Pid, call(pid)),
@@ -344,7 +302,7 @@ without_code_change_nothing_restarts(Config) -> on_node(Config, fun() ->
 end).
 
 restarts_take_turns(Config) -> on_node(Config, fun() ->
-    _ = create(?DURABLE),
+    _ = create(#{}),
     Pid = call(pid),
     ok = ct_till:load(2),
     ok = sys:suspend(quorate_restore_throttle),
@@ -360,7 +318,7 @@ end).
 
 %% An upgrade begins with this walk through the supervision trees of all applications.
 the_release_handler_walks_all_processes(Config) -> on_node(Config, fun() ->
-    _ = create(?DURABLE),
+    _ = create(#{}),
     Inner = #{id => inner, type => supervisor,
               start => {supervisor, start_link, [{via, quorate, inner}, ?MODULE,
                                                  [ct_plant:server(a, 0)]]}},
@@ -381,13 +339,12 @@ the_release_handler_walks_all_processes(Config) -> on_node(Config, fun() ->
     end
 end).
 
-%% The manual asks for this type, because release_handler looks only below supervisors.
+%% release_handler looks only below supervisors, and this child is a worker.
 an_appup_converts_a_singleton(Config) -> on_node(Config, fun() ->
     ok = ct_till:load(1),
     Name = {via, quorate, till},
     Spec = quorate_singleton:child_spec(
-             #{id => till, type => supervisor,
-               start => {gen_server, start_link, [Name, till, [], []]}}),
+             #{id => till, start => {gen_server, start_link, [Name, till, [], []]}}),
     ok = application:load({application, shop, [{mod, {?MODULE, [Spec]}}]}),
     ok = application:start(shop),
     true = register(release_handler, self()),
@@ -447,7 +404,7 @@ data(State) -> State.
 
 hints() ->
     save(),
-    [Reason || #{reason := Reason} <- ct_trees:info(hints),
+    [Reason || #{reason := Reason} <- ct_trees:losses(),
                Reason =:= new_code orelse Reason =:= old_code].
 
 %% The instructions of an appup, after its modules have been loaded.

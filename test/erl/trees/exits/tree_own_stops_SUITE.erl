@@ -12,7 +12,7 @@
 
 -include("../ct_trees.hrl").
 
--define(DURABLE, #{tree => #{durable => true}}).
+-define(TREE, #{tree => true}).
 -define(PERIOD_MS, 30).
 %% Longer than a save takes, so that the timer is in it.
 -define(FIRST_MS, 400).
@@ -30,7 +30,7 @@ cases() ->
 a_signal_to_itself_ends_a_root(Config) -> on_node(Config, fun() ->
     [begin
          Spec = ct_waiter:child(a, [], #{close => [signal_self(Function)]}),
-         create(Spec#{restart => Restart}, ?DURABLE),
+         create(Spec#{restart => Restart}, ?TREE),
          {ok, ok} = saved([], [{keep, x, {value, 1}}, {timer, ?FIRST_MS, close}]),
          seen(a, close),
          case Restart of
@@ -44,7 +44,7 @@ end).
 
 without_a_restart_that_signal_restarts(Config) -> on_node(Config, fun() ->
     [begin
-         create(maps:merge(maps:with([id, start], ct_waiter:child(a)), Type), ?DURABLE),
+         create(maps:merge(maps:with([id, start], ct_waiter:child(a)), Type), ?TREE),
          {ok, ok} = saved([], [{keep, x, {value, 1}}]),
          a ! {do, close, [signal_self(exit)]},
          seen(a, close),
@@ -59,8 +59,7 @@ end).
 the_timer_of_that_signal_fires_once(Config) -> on_node(Config, fun() ->
     [begin
          Spec = ct_waiter:child(a, [], #{close => [signal_self(exit)]}),
-         create(maps:with([id, start], Spec), #{tree => #{durable => true,
-                                                          wake_for_timers => false}}),
+         create(maps:with([id, start], Spec), #{tree => #{wake_for_timers => false}}),
          {ok, ok} = saved([], [{keep, x, {value, 1}}, {timer, ?FIRST_MS, close}]),
          ok = case IsOverdue of
                   true -> true = ct_trees:sleep(), timer:sleep(?FIRST_MS);
@@ -79,7 +78,7 @@ a_child_that_finishes_at_once_has_started(Config) -> on_node(Config, fun() ->
     {ok, Supervisor} = quorate_supervisor:start_link(#{name => jobs, registry => quorate_tree,
                                                        prefix => "job:",
                                                        key => fun(_) -> "job:1" end,
-                                                       tree => #{durable => true}}),
+                                                       tree => true}),
     Start = fun(Reason) ->
         Child = ct_plant:server(job, {continue, fun() -> exit(Reason) end}),
         Result = quorate_supervisor:start_child(jobs, Child#{restart => transient}),
@@ -92,7 +91,7 @@ a_child_that_finishes_at_once_has_started(Config) -> on_node(Config, fun() ->
 end).
 
 a_signal_to_itself_ends_a_child(Config) -> on_node(Config, fun() ->
-    create([ct_plant:dynamic(rooms, transient)], ?DURABLE),
+    create([ct_plant:dynamic(rooms, transient)], ?TREE),
     [{ok, {ok, _}} = saved(rooms, {start_child, [Name, 0]}) || Name <- [a, b]],
     ok = gen_server:cast(a, fun(_) -> exit(self(), shutdown) end),
     ?awaitMatch(undefined, whereis(a)),
@@ -125,7 +124,7 @@ other_signals_delete_nothing(Config) -> on_node(Config, fun() ->
     [begin
          On = #{Exit => [Trap(false), Signal], {down, y} => [{if_set, flag, Once}]},
          ct_waits:set_flag(true),
-         create((ct_waiter:child(a, [], On))#{restart => transient}, ?DURABLE),
+         create((ct_waiter:child(a, [], On))#{restart => transient}, ?TREE),
          {ok, ok} = saved([], [{keep, x, {value, 1}}]),
          Ref = monitor(process, a),
          Cause(),
@@ -135,7 +134,7 @@ other_signals_delete_nothing(Config) -> on_node(Config, fun() ->
 end).
 
 a_stopping_node_deletes_nothing(Config) -> on_node(Config, fun() ->
-    create((ct_waiter:child(a))#{restart => transient}, ?DURABLE),
+    create((ct_waiter:child(a))#{restart => transient}, ?TREE),
     {ok, ok} = saved([], [{keep, x, {value, 1}}]),
     ok = quorate_leaving:announce(),
     try
@@ -154,7 +153,7 @@ a_poller_reconnects(Config) -> on_node(Config, fun() ->
          [begin await_polls(3), disconnect() end || _ <- [1, 2, 3, 4, 5]],
          await_polls(3),
          ?assertEqual({Place, Options, []}, {Place, Options, aside()})
-     end || Place <- [child, root], Options <- [#{}, ?DURABLE]]
+     end || Place <- [child, root], Options <- [#{}, ?TREE]]
 end).
 
 a_state_machine_reconnects(Config) -> on_node(Config, fun() ->
@@ -163,12 +162,11 @@ a_state_machine_reconnects(Config) -> on_node(Config, fun() ->
          await_polls(3),
          disconnect(),
          await_polls(3)
-     end || Options <- [#{}, ?DURABLE]]
+     end || Options <- [#{}, ?TREE]]
 end).
 
 a_poller_reconnects_after_a_sleep(Config) -> on_node(Config, fun() ->
-    start(child, {poller, {shutdown, closed}}, #{tree => #{durable => true,
-                                                           wake_for_timers => false}}),
+    start(child, {poller, {shutdown, closed}}, #{tree => #{wake_for_timers => false}}),
     await_polls(3),
     true = ct_trees:sleep(),
     ct_waits:set_flag(once),
@@ -179,7 +177,7 @@ end).
 
 an_endless_outage_is_noted(Config) -> on_node(Config, fun() ->
     [begin
-         start(Place, {poller, {shutdown, closed}}, ?DURABLE),
+         start(Place, {poller, {shutdown, closed}}, ?TREE),
          await_polls(3),
          ct_waits:set_flag(always),
          ?awaitMatch([{_, message}], catch aside())
@@ -192,14 +190,14 @@ a_countdown_stops_once(Config) -> on_node(Config, fun() ->
          seen(a, stopped),
          ?awaitMatch([{_, message}], catch aside()),
          assert_no_further_stop({Place, Kind, Reason})
-     end || Place <- [child, root], Options <- [#{}, ?DURABLE],
+     end || Place <- [child, root], Options <- [#{}, ?TREE],
             {Kind, Reason} <- [{countdown, normal}, {countdown, {shutdown, over}},
                                {in_message, {shutdown, over}}]]
 end).
 
 an_only_timer_stops_once(Config) -> on_node(Config, fun() ->
     [begin
-         start(Place, {only, Reason}, ?DURABLE),
+         start(Place, {only, Reason}, ?TREE),
          seen(a, stopped),
          assert_no_further_stop({Place, Reason}),
          ?assertEqual(Count, length(aside()))
@@ -208,7 +206,7 @@ end).
 
 %% It counts its polls, as a countdown would.
 a_doubtful_poller_can_be_resent(Config) -> on_node(Config, fun() ->
-    start(child, {counting, {shutdown, closed}}, ?DURABLE),
+    start(child, {counting, {shutdown, closed}}, ?TREE),
     await_polls(3),
     disconnect(),
     ?awaitMatch([<<"child a (tree_own_stops_SUITE): the timer on which it has stopped", _/binary>>],
@@ -221,7 +219,7 @@ a_doubtful_poller_can_be_resent(Config) -> on_node(Config, fun() ->
 end).
 
 a_finished_countdown_can_be_accepted(Config) -> on_node(Config, fun() ->
-    start(child, {countdown, {shutdown, over}}, ?DURABLE),
+    start(child, {countdown, {shutdown, over}}, ?TREE),
     ?awaitMatch([_], quorate_server_findings:list(tree_timer)),
     ok = application:set_env(quorate, health_accepts, #{?MODULE => [timer]}),
     try
@@ -236,7 +234,7 @@ end).
 %% The hint `start_effect' asks for such a guard.
 only_the_first_init_begins_the_loop(Config) -> on_node(Config, fun() ->
     [begin
-         start(Place, guarded, ?DURABLE),
+         start(Place, guarded, ?TREE),
          await_polls(3),
          disconnect(),
          await_polls(3)
@@ -246,7 +244,7 @@ end).
 %% Such a reading finds no timer, and the next message is still that of the poller.
 a_poller_is_read_after_its_timer_has_fired(Config) -> on_node(Config, fun() ->
     [begin
-         start(Place, {poller, {shutdown, closed}}, ?DURABLE),
+         start(Place, {poller, {shutdown, closed}}, ?TREE),
          await_polls(3),
          ok = quorate:checkpoint_now(tree),
          await_polls(5), % the first ones after a reading are compared, by a system message

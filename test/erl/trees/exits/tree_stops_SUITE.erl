@@ -9,7 +9,7 @@
 -import(ct_crowd, [on/2]).
 
 -define(WAIT, #{timeout => 60000}).
--define(DURABLE, #{tree => #{durable => true}}).
+-define(TREE, #{tree => true}).
 
 suite() -> [{timetrap, {seconds, 120}}].
 
@@ -26,18 +26,18 @@ end_per_testcase(_, Config) -> ct_cluster:stop(Config).
 
 %% The second task of `again' begins after the signal, and never ends.
 sigterm_waits_for_running_work(Config) ->
-    Ids = create([{plain, #{tree => true}}, {durable, ?DURABLE}, {again, ?DURABLE},
-                  {isolated, ?DURABLE#{isolation => #{priority => normal}}}], Config),
+    Ids = create([{once, ?TREE}, {again, ?TREE},
+                  {isolated, ?TREE#{isolation => #{priority => normal}}}], Config),
     Next = worker("w2", Config),
     terminate(600000, Config),
     await_waiting(Ids, Config),
     on(Next, fun() -> call(again, ask), [call(Id, answer) || Id <- Ids] end),
     await_exit(Config),
-    ?assertEqual([[asked, answered], [asked, answered], [asked, asked, answered, interrupted],
-                  [asked, answered]], lines(Ids, Next)).
+    ?assertEqual([[asked, answered], [asked, asked, answered, interrupted], [asked, answered]],
+                 lines(Ids, Next)).
 
 the_last_worker_waits_too(Config) ->
-    Ids = create([{plain, #{tree => true}}, {durable, ?DURABLE}], Config),
+    Ids = create([{first, ?TREE}, {second, ?TREE}], Config),
     terminate(600000, Config),
     await_waiting(Ids, Config),
     on(?config(leaver, Config), fun() -> spawn(fun() -> [call(Id, answer) || Id <- Ids] end) end),
@@ -45,7 +45,7 @@ the_last_worker_waits_too(Config) ->
     ?assertEqual([[asked, answered], [asked, answered]], lines(Ids, worker("w2", Config))).
 
 endless_work_leaves_time_to_save(Config) ->
-    Ids = create([{durable, ?DURABLE#{checkpoint => #{interval => 3600000}}}], Config),
+    Ids = create([{endless, ?TREE#{checkpoint => #{interval => 3600000}}}], Config),
     Next = worker("w2", Config),
     terminate(10000, Config),
     await_exit(Config),
@@ -53,28 +53,21 @@ endless_work_leaves_time_to_save(Config) ->
     #{findings := Findings} = on(Next, fun quorate:perform_health_check/0),
     ?assertEqual([], [Each || #{name := final_checkpoints_missing} = Each <- Findings]).
 
-%% A drain moves fewer trees at a time. Only durable trees wait for longer than 4 s.
+%% A drain moves fewer trees at a time.
 a_drain_waits_for_all_trees_together(Config) ->
     #{node := Leaver} = ?config(leaver, Config),
-    Ids = create([{N, ?DURABLE} || N <- lists:seq(1, 40)], Config),
+    Ids = create([{N, ?TREE} || N <- lists:seq(1, 40)], Config),
     Next = worker("w2", Config),
     set_stop_timeout(600000, Config),
     on(Next, fun() -> spawn(quorate, drain, [Leaver, ?WAIT]) end),
     await_waiting(Ids, Config),
     timer:sleep(4500),
     on(Next, fun() -> [call(Id, answer) || Id <- Ids], ok = quorate:drain(Leaver, ?WAIT) end),
-    ?assertEqual([[asked, answered]], lists:usort(lines(Ids, Next))),
-    on(Next, fun() ->
-        create_one(plain, #{tree => true}),
-        ok = quorate:uncordon(Leaver),
-        Drain = ct_trees:async(fun() -> quorate:drain(node(), ?WAIT) end),
-        ?awaitMatch(true, quorate_task_table:has_tasks(<<"plain">>)),
-        ?assertEqual(ok, ct_trees:result(Drain))
-    end).
+    ?assertEqual([[asked, answered]], lists:usort(lines(Ids, Next))).
 
 sleep_and_rebalancing_leave_work_alone(Config) ->
-    Ids = create([{N, ?DURABLE} || N <- lists:seq(1, 8)]
-                 ++ [{isolated, ?DURABLE#{isolation => #{priority => normal}}}], Config),
+    Ids = create([{N, ?TREE} || N <- lists:seq(1, 8)]
+                 ++ [{isolated, ?TREE#{isolation => #{priority => normal}}}], Config),
     Next = worker("w2", Config),
     on(?config(leaver, Config), fun() ->
         Before = owners(Ids),

@@ -182,7 +182,6 @@ worker(Name, Members, Config) ->
                             "all(Key, _, _) -> [gen_server:call({global, db}, {Key, get})]."}]],
     on(Worker, fun() ->
         true = code:add_patha(?config(priv_dir, Config)),
-        ok = application:set_env(quorate, defaults, "0.13"),
         Create = fun() -> ets:new(scores, [named_table, public]) end,
         {ok, _} = gen_server:start(ct_plant, Create, [])
     end),
@@ -194,7 +193,7 @@ begin_on(Node, Modules) ->
     ok = global:sync(),
     true = register(founder, spawn(timer, sleep, [infinity])),
     [{ok, #{worker := Node}} = quorate:create_sandbox(Module, spec(Module),
-                                                      ?WAIT#{tree => #{durable => true}})
+                                                      ?WAIT#{tree => true})
      || Module <- Modules],
     use(1, Modules).
 

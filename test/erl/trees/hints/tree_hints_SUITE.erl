@@ -13,17 +13,30 @@
 -include("../ct_trees.hrl").
 
 -define(HOUR, 3600000).
--define(DURABLE, #{tree => #{durable => true}}).
+-define(TREE, #{tree => true}).
 -define(VIA(Id), {via, quorate_tree, Id}).
 
 cases() ->
-    [handles_in_replies, handles_in_messages, a_monitor_of_another_tree, a_replaced_timer_of_init,
-     what_init_began_returns, a_temporary_root, a_call_back, trees_call_each_other,
+    [one_list_has_all_hints,
+     handles_in_replies, handles_in_messages, a_monitor_of_another_tree, what_init_began_stays_ended, a_call_back, trees_call_each_other,
      a_call_in_one_direction, a_sandbox_has_the_same_id,
      a_missing_tree_is_explained, a_fresh_child_sends, a_monitor_of_nodes, a_timer_of_a_task,
-     a_loop_wakes_forever, calls_bypass_quorate, remedies_name_the_option, no_false_hints,
+     a_loop_wakes_forever, calls_bypass_quorate, no_false_hints,
      remedies_speak_the_modules_language,
      an_adapter_leaves_waits_out, a_looked_up_pid_is_passed_in].
+
+one_list_has_all_hints(Config) -> on_node(Config, fun() ->
+    Steps = [{keep, x, {apply, erlang, self, []}}],
+    Exercise = fun(Root) -> [gen_server:call(Root, Each) || Each <- [Steps, {get, x}]] end,
+    {ok, #{hints := Hints, advice := Advice, warnings := Warnings}} =
+        quorate_tree:check(child(a), true, Exercise),
+    ?assertMatch([#{reason := pid_handed_out, path := [], field := [], message := Text,
+                    remedy := Text}, #{reason := own_pid}], Hints),
+    ?assertEqual({[hd(Hints)], []}, {Advice, Warnings}),
+    create(child(a)),
+    [call(a, Each) || Each <- [Steps, {get, x}]],
+    ?awaitMatch([pid_handed_out, own_pid], [Why || #{reason := Why} <- ct_trees:info(hints)])
+end).
 
 handles_in_replies(Config) -> on_node(Config, fun() ->
     [both(Reasons, child(a), #{}, [[{keep, x, Step}], {get, x}])
@@ -44,31 +57,23 @@ end).
 
 a_monitor_of_another_tree(Config) -> on_node(Config, fun() -> with_other(fun(Pid) ->
     both([monitors_tree], child(a), #{}, [[{monitor, Pid}]]),
-    both([], child(a), #{}, [[do(fun() -> monitor(process, quorate_tree:whereis_name(other)) end)]])
+    ByName = do(fun() -> monitor(process, quorate_tree:whereis_name(other)) end),
+    both([], child(a), #{other_trees => true}, [[ByName]])
 end) end).
 
 a_looked_up_pid_is_passed_in(Config) -> on_node(Config, fun() -> with_other(fun(_) ->
     Given = [{monitor, quorate_tree:whereis_name(other)}],
     Own = [do(fun() -> monitor(process, quorate_tree:whereis_name(other)) end)],
-    ?assertEqual([[looked_up_pid], []], [check(child(a), ?DURABLE, [Each]) || Each <- [Given, Own]])
+    ?assertEqual([[looked_up_pid], []],
+                 [check(child(a), #{other_trees => true}, [Each]) || Each <- [Given, Own]])
 end) end).
 
-a_replaced_timer_of_init(Config) -> on_node(Config, fun() ->
-    [begin
-         Child = child(a, [{deferred, 0, connect}], #{connect => [{timer, ?HOUR, Next}]}),
-         create(Child),
-         ?awaitMatch([connect], call(a, get)),
-         ?assertEqual({Reasons, Reasons}, {info(), check(Child, #{}, [])})
-     end || {Next, Reasons} <- [{heartbeat, [init_timer_replaced]}, {connect, []}]]
-end).
-
-what_init_began_returns(Config) -> on_node(Config, fun() ->
+what_init_began_stays_ended(Config) -> on_node(Config, fun() ->
     {ok, _} = pg:start(news),
     Group = fun(Name) -> do(fun() -> pg:Name(news, all, self()) end) end,
-    [both(Reasons, child(a, [Begin], #{}), Options, [[End]])
+    [both([], child(a, [Begin], #{}), #{}, [[End]])
      || {Begin, End} <- [{Group(join), Group(leave)},
-                         {{keep, x, {monitor, self()}}, {demonitor, x}}],
-        {Reasons, Options} <- [{[init_repeats], #{}}, {[], ?DURABLE}]],
+                         {{keep, x, {monitor, self()}}, {demonitor, x}}]],
     Later = {apply, timer, apply_after, [?HOUR, lists, sum, [[]]]},
     ?assertEqual([timer_starts_over], check(child(a, [Later], #{}), #{}, []))
 end).
@@ -77,18 +82,13 @@ an_adapter_leaves_waits_out(Config) -> on_node(Config, fun() ->
     Timer = {timer, ?HOUR, close},
     Interval = {apply, timer, send_interval, [?HOUR, tick]},
     [both(Reasons, child(a, Init, #{}),
-          #{tree => #{durable => IsDurable, children => #{ct_waiter => ?MODULE}}}, [[Step]])
-     || {Reasons, IsDurable, Init, Step} <-
-            [{[], false, [], Timer}, {[], true, [Timer, Interval, {monitor, self()}], Timer},
-             {[], true, [{apply, quorate_tree, after_start, [resume]}], Timer}]
-            ++ [{[left_to_adapter], true, [], One} || One <- [Timer, Interval, {monitor, self()}]]],
+          #{tree => #{children => #{ct_waiter => ?MODULE}}}, [[Step]])
+     || {Reasons, Init, Step} <-
+            [{[], [Timer, Interval, {monitor, self()}], Timer},
+             {[], [{apply, quorate_tree, after_start, [resume]}], Timer}]
+            ++ [{[left_to_adapter], [], One} || One <- [Timer, Interval, {monitor, self()}]]],
     ?awaitMatch([_], quorate_server_findings:list(left_out)),
     ct_trees:remove()
-end).
-
-a_temporary_root(Config) -> on_node(Config, fun() ->
-    [both(Reasons, (child(a))#{restart => temporary}, Options, [])
-     || {Reasons, Options} <- [{[temporary_root], #{}}, {[], ?DURABLE}]]
 end).
 
 a_call_back(Config) -> on_node(Config, fun() ->
@@ -110,19 +110,20 @@ trees_call_each_other(Config) -> on_node(Config, fun() -> with_other(fun(_) ->
     Ask = fun(Id, Steps) -> do(fun() -> catch gen_server:call(?VIA(Id), Steps, 4000) end) end,
     true = ct_releases:sleep(other),
     ?assertEqual([calls_tree],
-                 check(child(a), ?DURABLE,
+                 check(child(a), #{other_trees => true},
                        [[{apply, gen_server, call, [?VIA(other), get, 30000]}]])),
     create(named(tree)),
     ct_trees:follow_log(),
     ok = call([], [Ask(other, [{then, {continue, {do, back, [Ask(tree, get)]}}}])]),
     ct_trees:await_log("two trees that call each other"),
-    ?awaitMatch({ok, #{hints := [#{reason := calls_tree}]}}, quorate_tree:info(other))
+    ?awaitMatch([#{reason := calls_tree}],
+                ct_trees:losses(map_get(hints, element(2, quorate_tree:info(other)))))
 end) end).
 
 a_call_in_one_direction(Config) -> on_node(Config, fun() -> with_other(fun(_) ->
     Ask = fun(_) -> gen_server:call(?VIA(other), get, 30000) end,
     Exercise = fun(Root) -> gen_server:call(Root, Ask, 30000) end,
-    ?assertEqual([], check(ct_plant:server(a, 0), ?DURABLE, Exercise))
+    ?assertEqual([], check(ct_plant:server(a, 0), #{other_trees => true}, Exercise))
 end) end).
 
 %% An earlier test has left it, with a child that the tree under test doesn't have.
@@ -161,7 +162,7 @@ end).
 
 a_loop_wakes_forever(Config) -> on_node(Config, fun() ->
     Tick = {keep, x, {timer, ?HOUR, tick}},
-    [both(Reasons, child(a, [First], #{tick => [Tick]}), ?DURABLE#{sleep_after => Ms}, [Steps, get])
+    [both(Reasons, child(a, [First], #{tick => [Tick]}), ?TREE#{sleep_after => Ms}, [Steps, get])
      || {Reasons, Ms, First, Steps} <-
             [{[wakes_forever], 60000, Tick, [{cancel, x}, {send, tick}]},
              {[], 2 * ?HOUR, Tick, [{cancel, x}, {send, tick}]},
@@ -169,13 +170,12 @@ a_loop_wakes_forever(Config) -> on_node(Config, fun() ->
 end).
 
 calls_bypass_quorate(Config) -> on_node(Config, fun() ->
-    create([child(a), child(b)], ?DURABLE),
+    create([child(a), child(b)], ?TREE),
     ok = call(b, [{apply, gen_server, call, [a, get]}]),
     ?assertEqual([], info()),
     ByName = fun(_) -> gen_server:call(a, get) end,
     ?awaitMatch([bypasses_quorate], begin ByName(root), info() end),
-    ?assertEqual({[bypasses_quorate], []},
-                 {check(child(a), ?DURABLE, ByName), check(child(a), #{}, ByName)})
+    ?assertEqual([bypasses_quorate], check(child(a), #{}, ByName))
 end).
 
 remedies_speak_the_modules_language(_) ->
@@ -190,21 +190,12 @@ remedies_speak_the_modules_language(_) ->
     ?assert(Has(Remedy(room, sends_before_restore), "quorate_tree:restoring/0")),
     ?assert(Has(Remedy(room, own_pid), "quorate_tree:after_start/1")).
 
-remedies_name_the_option(Config) -> on_node(Config, fun() ->
-    create(child(a)),
-    {error, {not_carried, [#{remedy := Remedy}]}} = saved(a, [{keep, x, {value, make_ref()}}]),
-    [{_, Finding}] = quorate_server_findings:list(tree),
-    [?assertNotEqual(nomatch, string:find(Text, "durable: true")) || Text <- [Remedy, Finding]]
-end).
-
 no_false_hints(Config) -> on_node(Config, fun() ->
     {ok, _} = pg:start(players),
     Group = fun(Name) -> do(fun() -> pg:Name(players, all, self()) end) end,
     Traps = {apply, erlang, process_flag, [trap_exit, true]},
     Steps = [Group(join), {apply, timer, send_interval, [?HOUR, tick]}],
-    ?assertMatch({ok, #{warnings := [], hints := []}},
-                 quorate_tree:check(child({a}, [Traps], #{terminate => [Group(leave)]}), ?DURABLE,
-                                    fun(Root) -> gen_server:call(Root, Steps) end)),
+    ?assertEqual([], check(child({a}, [Traps], #{terminate => [Group(leave)]}), #{}, [Steps])),
     ok = logger:add_handler(?MODULE, ?MODULE, #{config => ct_waits:member()}),
     ok = logger:set_primary_config(level, warning),
     Logged = check(child(a, [{apply, logger, error, ["it starts"]}], #{}), #{}, []),
@@ -228,7 +219,7 @@ do(Fun) -> {apply, erlang, apply, [Fun, []]}.
 
 both(Reasons, Spec, Options, Requests) ->
     Checked = check(Spec, Options, Requests),
-    create(Spec, Options),
+    create(Spec, maps:remove(other_trees, Options)),
     _ = [call(a, Request) || Request <- Requests],
     ?assertEqual({Requests, Reasons, Reasons}, {Requests, Checked, info()}).
 
@@ -238,16 +229,16 @@ check(Spec, Options, Requests) when is_list(Requests) ->
     check(Spec, Options, fun(Root) -> [gen_server:call(Root, Each, 30000) || Each <- Requests] end);
 check(Spec, Options, Exercise) ->
     ok = ct_trees:remove(),
-    {ok, #{hints := Hints}} =
+    {ok, #{hints := Hints, warnings := Warnings}} =
         quorate_tree:check(Spec, maps:merge(#{tree => true}, Options), Exercise),
-    [Reason || #{reason := Reason} <- Hints].
+    [Reason || #{reason := Reason} <- ct_trees:losses(Hints) -- Warnings].
 
 named(Id) ->
     #{id => Id, start => {gen_server, start_link, [?VIA(Id), ct_waiter, {Id, [], #{}}, []]}}.
 
 with_other(Fun) ->
     {ok, _} = quorate:create_sandbox(other, named(other),
-                                     #{tree => #{save_calls => true}, timeout => 30000}),
+                                     #{tree => true, timeout => 30000}),
     {ok, #{children := [#{pid := Pid}]}} = quorate_tree:info(other),
     try Fun(Pid)
     after quorate:stop_sandbox(other), ct_releases:await_status(other, not_found)

@@ -22,14 +22,14 @@
 cases() ->
     [casts, subscriptions, work, awaited_work, local_storage, calls_by_pid, reads_of_a_start,
      looked_up_pids, a_second_child, one_cure_hides_no_other_fault, a_restore_shows_the_cure,
-     without_defaults_no_test_fails, a_watch_is_longer_in_development].
+     all_hints_count, a_watch_is_longer_in_development].
 
 on_node(Config, Fun) ->
     Node = ?config(node, Config),
     ct_elixir:load(Config),
     _ = quorate_ct:call(Node, erlang, module_loaded, [?QUERIES])
         orelse ct_trees:load_beam(Node, ct_watched:compile(?QUERIES, "all(_, _, _) -> [].")),
-    ct_trees:on_node(Config, fun() -> lobby = ct_watched:lobby(), ct_trees:with_defaults(Fun) end).
+    ct_trees:on_node(Config, fun() -> lobby = ct_watched:lobby(), Fun() end).
 
 casts(Config) -> on_node(Config, fun() ->
     start(init()),
@@ -198,27 +198,23 @@ a_restore_shows_the_cure(Config) -> on_node(Config, fun() ->
     ?assertEqual([], reasons())
 end).
 
-%% They still reach the log, in one warning, and the dashboard and health.
-without_defaults_no_test_fails(Config) -> on_node(Config, fun() ->
+%% They reach the log in one warning.
+all_hints_count(Config) -> on_node(Config, fun() ->
     Init = init(fun() -> pg:join(rooms, self()), ?QUERIES:all(lobby, query, []) end),
     Check = fun() ->
-        {ok, #{advice := Advice}} = quorate_tree:check(ct_watched:spec(Init), #{durable => true},
+        {ok, #{advice := Advice}} = quorate_tree:check(ct_watched:spec(Init), #{},
                                                        fun(_) -> ok end),
         [Reason || #{reason := Reason} <- Advice]
     end,
     ?assertEqual([missed_broadcast, state_from_database], Check()),
-    ok = application:unset_env(quorate, defaults),
-    ?assertEqual([], Check()),
     ct_trees:follow_log(),
     start(Init),
-    ?assertEqual([], reasons()),
-    ?assertNot(is_map_key(more_advice, element(2, quorate_tree:info(tree)))),
+    ?assertEqual([missed_broadcast, state_from_database], reasons()),
     ct_trees:await_log("#{ct_watched => [missed_broadcast, state_from_database]}"),
     ?assertMatch(#{advice := [_, _]}, quorate_tree_details:read(<<"tree">>, atoms)),
     ?assertMatch(#{tree_hints := {2, _}}, quorate_server_findings:summary())
 end).
 
-%% What 0.12 wouldn't have seen counts only with `defaults'.
 a_watch_is_longer_in_development(Config) ->
     ct_trees:load_beam(?config(node, Config), ct_watched:compile(rebar3, "main() -> ok.")),
     on_node(Config, fun() ->
@@ -226,9 +222,7 @@ a_watch_is_longer_in_development(Config) ->
             start(init()),
             run(fun() -> [{nobody, node()} ! Each || Each <- lists:seq(1, 3000)] end),
             run(fun() -> lobby ! {room, self()} end),
-            ?assertEqual([pid_handed_out], reasons()),
-            ok = application:unset_env(quorate, defaults),
-            ?assertEqual([], reasons())
+            ?assertEqual([pid_handed_out], reasons())
         after
             true = code:delete(rebar3)
         end
@@ -274,7 +268,7 @@ end).
 only_one_tree_words_a_hint(Config) -> on_node(Config, fun() ->
     start(named(?ROOT, 0)),
     {ok, _} = quorate:create_sandbox(rival, named({via, quorate_tree, rival}, 0),
-                                     #{tree => #{durable => true}}),
+                                     #{tree => true}),
     {ok, #{children := [#{pid := Rival}]}} = quorate_tree:info(rival),
     Root = ct_watched:root(),
     ok = sys:suspend(file_server_2), % a hint needs the working directory
@@ -313,7 +307,8 @@ each_exception_has_a_hint(_) ->
     ?assertMatch([<<"| A timer has changed", _/binary>>, <<"| A process returns to", _/binary>>],
                  [Row || Row <- Rows, not lists:any(IsReported, Names(Row))]),
     Named = [binary_to_atom(Name) || Row <- Rows, Name <- Names(Row)],
-    ?assertEqual([], quorate_tree_config:new_hints() -- Named).
+    ?assertEqual([], [unsaved_cast, missed_broadcast, interrupted_work, local_storage, called_by_pid,
+                      looked_up_pid, duplicate_child] -- Named).
 
 %% Helpers
 

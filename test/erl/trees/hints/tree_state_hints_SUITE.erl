@@ -12,7 +12,7 @@
 
 -include("../ct_trees.hrl").
 
--define(DURABLE, #{tree => #{durable => true}}).
+-define(TREE, #{tree => true}).
 -define(TASK, 'Elixir.Task').
 -define(TASKS, 'Elixir.Task.Supervisor').
 
@@ -22,8 +22,7 @@ cases() ->
      an_anonymous_function, other_functions,
      a_linked_task, a_task_is_restarted, other_tasks,
      a_state_from_a_database, a_state_is_loaded_again, other_first_states,
-     beside_a_debugger, check_gives_the_same, a_plain_tree_hears_nothing,
-     a_hint_is_logged_once, a_setting_accepts_a_hint, new_code_ends_a_hint,
+     beside_a_debugger, check_gives_the_same, a_hint_is_logged_once, a_setting_accepts_a_hint, new_code_ends_a_hint,
      each_message_is_complete].
 
 %% founder
@@ -165,7 +164,7 @@ end).
 %% state_from_database
 
 a_state_from_a_database(Config) -> fresh(Config, fun() ->
-    create_account(plain, ?DURABLE),
+    create_account(plain, ?TREE),
     cycle(),
     ?assertEqual([], reasons()),
     ok = call([], deposit),
@@ -178,7 +177,7 @@ end).
 a_state_is_loaded_again(Config) -> fresh(Config, fun() ->
     [begin
          ok = application:set_env(quorate, tree_rules, Rules),
-         create_account(Kind, ?DURABLE),
+         create_account(Kind, ?TREE),
          ok = call([], deposit),
          cycle(),
          ok = persistent_term:put(?MODULE, 7),
@@ -195,7 +194,7 @@ other_first_states(Config) -> fresh(Config, fun() ->
     cycle(),
     ?assertEqual([], reasons()),
     ok = application:set_env(quorate, tree_accepts, #{?MODULE => [outside_table]}),
-    create_account(plain, ?DURABLE),
+    create_account(plain, ?TREE),
     ok = call([], deposit),
     cycle(),
     ?assertEqual([], reasons())
@@ -210,7 +209,7 @@ beside_a_debugger(Config) -> fresh(Config, fun() ->
     1 = erlang:trace_pattern({lists, sum, 1}, true, []),
     try
         ?assertEqual([founder, monotonic_time, ignored_down, state_from_database],
-                     provoke_all(?DURABLE)),
+                     provoke_all(?TREE)),
         ?assertEqual({traced, global}, erlang:trace_info({lists, sum, 1}, traced))
     after
         erlang:trace_pattern({lists, sum, 1}, false, [])
@@ -220,8 +219,8 @@ end).
 check_gives_the_same(Config) -> fresh(Config, fun() ->
     Founder = member(),
     Check = fun(Spec, Exercise) ->
-        {ok, #{advice := Advice}} = quorate_tree:check(Spec, ?DURABLE, Exercise),
-        [Reason || #{reason := Reason} <- Advice]
+        {ok, #{advice := Advice}} = quorate_tree:check(Spec, ?TREE, Exercise),
+        [Reason || #{reason := Reason} <- own(Advice)]
     end,
     Call = fun(Request) -> fun(Root) -> gen_server:call(Root, Request) end end,
     Time = erlang:monotonic_time(),
@@ -233,10 +232,6 @@ check_gives_the_same(Config) -> fresh(Config, fun() ->
                   Check({?MODULE, start_club, [Founder, guarded]}, Call(leave)),
                   Check({?MODULE, start_account, [after_start]}, Call(deposit))]),
     ?assertEqual([], notes())
-end).
-
-a_plain_tree_hears_nothing(Config) -> fresh(Config, fun() ->
-    ?assertEqual({[], []}, {provoke_all(#{}), notes()})
 end).
 
 provoke_all(Options) ->
@@ -256,9 +251,10 @@ a_hint_is_logged_once(Config) -> fresh(Config, fun() ->
     create(Spec),
     [#{module := ct_plant, reason := monotonic_time, message := Message}] = advice(),
     cycle(),
-    _ = ct_trees:create(Spec, ?DURABLE),
-    ?assertEqual({[monotonic_time], []}, {reasons(), ct_trees:info(hints)}),
-    ?assertMatch([_], [Line || Line <- logged(), string:find(Line, Message) =/= nomatch]),
+    _ = ct_trees:create(Spec, ?TREE),
+    ?assertEqual({[monotonic_time], []}, {reasons(), ct_trees:losses()}),
+    ct_trees:await_log(Message),
+    ?assertEqual([], logged()),
     ok = ct_trees:remove(),
     ?assertEqual([<<"ct_plant keeps a monotonic time, which is wrong on another node; use system "
                     "time (monotonic_time) in \"tree\"">>], notes())
@@ -286,12 +282,14 @@ new_code_ends_a_hint(Config) -> fresh(Config, fun() ->
     Run = fun(Time) ->
         ok = ct_trees:remove(),
         ok = ct_code:load(stopwatch, ["init(_) -> {ok, " ++ Time ++ "}."]),
-        _ = ct_trees:create({gen_server, start_link, [stopwatch, [], []]}, ?DURABLE),
-        {reasons(), length(notes()), length(logged())}
+        _ = ct_trees:create({gen_server, start_link, [stopwatch, [], []]}, ?TREE),
+        Reasons = reasons(),
+        _ = [ct_trees:await_log("hint for") || Reasons =/= []],
+        {Reasons, length(notes())}
     end,
-    ?assertEqual({[monotonic_time], 1, 1}, Run("erlang:monotonic_time()")),
-    ?assertEqual({[monotonic_time], 1, 1}, Run("erlang:monotonic_time(second)")),
-    ?assertEqual({[], 0, 0}, Run("erlang:system_time()"))
+    ?assertEqual({[monotonic_time], 1}, Run("erlang:monotonic_time()")),
+    ?assertEqual({[monotonic_time], 1}, Run("erlang:monotonic_time(second)")),
+    ?assertEqual({[], 0}, Run("erlang:system_time()"))
 end).
 
 each_message_is_complete(Config) -> fresh(Config, fun() ->
@@ -390,7 +388,7 @@ forget() ->
     true = ets:delete_all_objects(quorate_tree_hint_table),
     ok.
 
-create(Spec) -> create(Spec, ?DURABLE).
+create(Spec) -> create(Spec, ?TREE).
 
 create(Spec, Options) ->
     ok = forget(),
@@ -407,7 +405,11 @@ put_state(State) -> ok = call([], fun(_) -> State end).
 advice() ->
     ok = save(),
     ok = quorate_tree_watcher:await(),
-    ct_trees:info(advice).
+    own(ct_trees:info(advice)).
+
+%% These servers use a persistent term and tasks, whose hints tree_risks_SUITE tests.
+own(Advice) ->
+    [Hint || #{reason := Why} = Hint <- Advice, Why =/= local_storage, Why =/= interrupted_work].
 
 reasons() -> [Reason || #{reason := Reason} <- advice()].
 

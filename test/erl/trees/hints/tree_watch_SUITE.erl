@@ -16,6 +16,8 @@
 -define(REGISTRY, 'Elixir.Registry').
 -define(ALIAS, 'Elixir.Quorate.Tree.Registry').
 -define(SCHEMA, 'Elixir.Ecto.Repo.Schema').
+%% tree_risks_SUITE tests these.
+-define(RISKS, [unsaved_cast, missed_broadcast, interrupted_work, local_storage, called_by_pid]).
 %% Stand-ins, since Debian lacks these libraries.
 -define(LIBRARIES, [{?SCHEMA, "insert(_, _, Row, _) -> {ok, Row}."},
                     {'Elixir.Ecto.Query.Planner', "cache(Table, Row) -> {ets:insert(Table, Row)}."},
@@ -36,7 +38,12 @@ on_node(Config, Fun) ->
     [ct_trees:load_beam(Node, ct_watched:compile(Module, Function))
      || {Module, Function} <- ?LIBRARIES,
         not quorate_ct:call(Node, erlang, module_loaded, [Module])],
-    ct_trees:on_node(Config, fun() -> lobby = ct_watched:lobby(), Fun() end).
+    ct_trees:on_node(Config, fun() ->
+        lobby = ct_watched:lobby(),
+        Accepted = maps:from_keys([ct_watched, ct_watched_machine, ct_plant], ?RISKS),
+        ok = application:set_env(quorate, tree_accepts, Accepted),
+        Fun()
+    end).
 
 %% Also after a restore.
 is_silent() ->
@@ -158,8 +165,6 @@ harmless_starts(Config) -> on_node(Config, fun() ->
     is_silent(),
     start([named(a, 0), named(b, init(fun() -> a ! opened end)),
            named(c, init(fun ct_watched:announce/0))], #{children => #{c => fresh}}),
-    is_silent(),
-    ct_trees:create(ct_watched:spec(init(fun ct_watched:announce/0))),
     is_silent()
 end).
 
@@ -242,7 +247,7 @@ outside_tables(Config) -> on_node(Config, fun() ->
     ?assertEqual([], reasons()),
     run(fun() -> ets:insert(scores, {ann, 1}) end),
     says(outside_table, ["ct_watched", "scores"]),
-    ?assertEqual([], ct_trees:info(hints)),
+    ?assertEqual([], ct_trees:losses()),
     start(init(fun() -> ets:insert(scores, {ann, 0}) end)),
     says(outside_table, ["Each start repeats that write", "restoring()"]),
     true = ets:delete(scores),
@@ -259,7 +264,7 @@ local_registries(Config) -> on_node(Config, fun() ->
                          {fun() -> gen_server:cast({via, ?REGISTRY, {names, bob}}, hello) end,
                           ["names"]},
                          {fun() -> ?REGISTRY:whereis_name({names, ann}) end, ["names"]}]],
-    ?assertEqual([], ct_trees:info(hints)),
+    ?assertEqual([], ct_trees:losses()),
     Own = #{id => own, type => supervisor,
             start => {?REGISTRY, start_link, [[{keys, duplicate}, {name, own}]]}},
     start([Own, named(a, init(fun() -> ?REGISTRY:register(names, a, []) end))]),
@@ -334,21 +339,19 @@ check_gives_the_same_advice(Config) -> on_node(Config, fun() ->
     Running = lists:sort(ct_watched:advice()),
     ?assertEqual([local_registry, outside_table, pg_monitor, pid_handed_out, start_effect],
                  reasons()),
-    {ok, #{advice := Checked}} = check(ct_watched:spec(Init), #{durable => true}, {ask, Use}),
+    {ok, #{advice := Checked}} = check(ct_watched:spec(Init), #{}, {ask, Use}),
     ?assertEqual(Running, lists:sort(Checked)),
     Cured = ct_watched:spec(init(fun() -> once(fun ct_watched:announce/0) end)),
-    ?assertMatch({ok, #{advice := [], hints := []}}, check(Cured, #{durable => true}, get)),
-    ?assertMatch({ok, #{advice := []}}, check(ct_watched:spec(Init), true, get)),
+    ?assertMatch({ok, #{advice := [], hints := []}}, check(Cured, #{}, get)),
     ?assertMatch({ok, #{advice := [#{reason := pid_handed_out}], warnings := []}},
-                 check({?MODULE, start_link, [alias]}, #{durable => true},
+                 check({?MODULE, start_link, [alias]}, #{},
                        {ask, fun(_) -> self() end}))
 end).
 
 check_knows_better(Config) -> on_node(Config, fun() ->
     Found = fun(Spec, Options, Request) ->
-        {ok, #{warnings := Warnings, hints := Hints}} =
-            check(Spec, Options#{durable => true}, Request),
-        [Reason || #{reason := Reason} <- Warnings ++ Hints]
+        {ok, #{hints := Hints}} = check(Spec, Options, Request),
+        [Reason || #{reason := Reason} <- ct_trees:losses(Hints)]
     end,
     Fresh = #{children => #{ct_plant => fresh}},
     ?assertEqual([[], [fixed_name]],
@@ -365,7 +368,7 @@ check_knows_better(Config) -> on_node(Config, fun() ->
     ?assertEqual([], Found(ct_watched:spec(init(Read)), #{}, get)),
     ct_trees:follow_log(),
     ?assertEqual({error, {ended, {shutdown, over}}},
-                 check(server(a, 0), #{durable => true}, {stop, {shutdown, over}})),
+                 check(server(a, 0), #{}, {stop, {shutdown, over}})),
     ct_trees:await_log("end the exercise before")
 end).
 

@@ -8,7 +8,7 @@
 
 -import(ct_watched, [start/1, run/1, reasons/0, is_traced/1, announce/0]).
 
--define(DURABLE, #{tree => #{durable => true}, timeout => 60000}).
+-define(TREE, #{tree => true, timeout => 60000}).
 
 suite() -> [{timetrap, {seconds, 120}}].
 
@@ -28,7 +28,7 @@ end_per_suite(Config) -> ct_cluster:stop(Config).
 %% Another tree keeps the collector, which counts the starts.
 three_starts_and_three_restores(Config) -> ct_trees:on_node(Config, fun() ->
     lobby = ct_watched:lobby(),
-    {ok, _} = quorate:create_sandbox(other, {ct_plant, 0}, ?DURABLE),
+    {ok, _} = quorate:create_sandbox(other, {ct_plant, 0}, ?TREE),
     IsWatched = fun() -> is_traced(ct_watched:root()) end,
     Start = fun() -> start(fun() -> announce(), 0 end), {IsWatched(), reasons()} end,
     ?assertEqual(lists:duplicate(3, {true, [start_effect]}) ++ [{false, []}],
@@ -42,7 +42,7 @@ end).
 
 quorate_is_no_client(Config) -> ct_trees:on_node(Config, fun() ->
     Other = {via, quorate_tree, rival},
-    {ok, _} = quorate:create_sandbox(rival, {ct_plant, start_link, [Other, 0]}, ?DURABLE),
+    {ok, _} = quorate:create_sandbox(rival, {ct_plant, start_link, [Other, 0]}, ?TREE),
     Reads = fun() ->
         {ok, _} = quorate:sandbox(rival),
         {ok, 0} = quorate:call(rival, get),
@@ -64,7 +64,7 @@ an_isolated_tree(Config) -> ct_trees:on_node(Config, fun() ->
     Hints = fun(Steps) ->
         true = ets:delete_all_objects(quorate_tree_hint_table),
         ct_trees:create(ct_waiter:child(a, Steps, #{}),
-                        ?DURABLE#{isolation => #{priority => normal}}),
+                        ?TREE#{isolation => #{priority => normal}}),
         {ok, ok} = quorate_tree:run(tree, {quorate_tree_watcher, await, []}),
         quorate_tree_hint_table:summary()
     end,

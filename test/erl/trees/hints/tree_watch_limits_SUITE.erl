@@ -11,7 +11,7 @@
 -include("../ct_trees.hrl").
 
 -define(HOUR, 3600000).
--define(DURABLE, #{tree => #{durable => true}, timeout => 30000}).
+-define(TREE, #{tree => true, timeout => 30000}).
 
 cases() ->
     [a_watch_ends, a_large_message_ends_it, a_long_init_is_reported, a_flood_costs_no_timer,
@@ -97,7 +97,7 @@ eight_at_a_time(Config) -> on_node(Config, fun() ->
     ?awaitMatch([], quorate_tree_watches:watchers()),
     Ids = [integer_to_binary(Number) || Number <- lists:seq(1, 10)],
     [{ok, _} = quorate:create_sandbox(Id, {gen_server, start_link, [ct_watched, fun zero/0, []]},
-                                      ?DURABLE) || Id <- Ids],
+                                      ?TREE) || Id <- Ids],
     ?assertEqual(8, length(quorate_tree_watches:watchers())),
     [ok = quorate:stop_sandbox(Id) || Id <- Ids],
     ?awaitMatch([], quorate_tree_watches:watchers())
@@ -111,7 +111,7 @@ a_debugger_has_a_pattern(Config) -> on_node(Config, fun() ->
     start(fun() -> announce(), 0 end),
     run(fun() -> erlang:send_after(?HOUR, self(), ring) end),
     ?assertEqual([start_effect || erlang:system_info(otp_release) >= "27"], reasons()),
-    ?assertMatch({[_], []}, {ct_trees:info(timers), ct_trees:info(hints)}),
+    ?assertMatch({[_], []}, {ct_trees:info(timers), ct_trees:losses()}),
     ?assertMatch({_, [{_, _, [{message, own}]}]},
                  erlang:trace_info({file, write_file, 2}, match_spec)),
     erlang:trace_pattern({file, write_file, 2}, false, [])

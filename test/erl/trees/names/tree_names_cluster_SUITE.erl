@@ -61,13 +61,16 @@ an_isolated_tree(Config) -> on(?config(home, Config), fun() ->
     ok = quorate:stop_sandbox(confined)
 end).
 
-%% Until the rollback, no other call can be saved.
 a_caller_gives_up(Config) -> on(?config(home, Config), fun() ->
-    create(stuck, #{tree => #{save_calls => true}}),
-    move(stuck, ?config(away, Config)),
-    ?assertExit({timeout, _}, gen_server:call(name(stuck), {defer, fun(_) -> ok end}, 100)),
-    ?assertExit({rolled_back, _}, gen_server:call(name(stuck), fun(_) -> 1 end, 40000)),
-    ?assertEqual(#{}, call(stuck, get))
+    Away = ?config(away, Config),
+    ok = erpc:call(Away, application, set_env, [quorate, tree_call_grace, 5000]),
+    create(stuck, #{tree => true}),
+    move(stuck, Away),
+    Hang = fun(_) -> timer:sleep(infinity) end,
+    ?assertExit({timeout, _}, gen_server:call(name(stuck), Hang, 100)),
+    ?awaitMatch(#{}, catch gen_server:call(name(stuck), get, 20000)),
+    ?assertMatch({ok, #{rollbacks := 1}}, quorate_tree:info(stuck)),
+    ok = erpc:call(Away, application, unset_env, [quorate, tree_call_grace])
 end).
 
 a_lost_node(Config) ->

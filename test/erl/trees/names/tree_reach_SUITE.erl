@@ -41,17 +41,15 @@ names_below_a_fresh_server(Config) -> on_node(Config, fun() ->
                    [gen_server:call(name(Key), get, ?MS) || Key <- [direct, deep, orphan]]
                        ++ [state(local), state(name(deep))]
            end,
-    [begin
-         create([server(pool, Init)], #{tree => Tree#{children => #{pool => fresh}}}),
-         ?assertEqual([1, 2, 4, 3, 2], Read()),
-         ct_trees:cycle(),
-         ?assertEqual([1, 2, 4, 3, 2], Read()),
-         Start = fun(_) -> ct_plant:start_link(name(later), 5) end,
-         {ok, _} = ct_trees:call(pool, {ask, Start}),
-         ?assertEqual(6, gen_server:call(quorate_tree:whereis_name({tree, later}), add, ?MS)),
-         ?assertExit({noproc, _}, gen_server:call(name(nobody), get, ?MS)),
-         ?assertEqual({error, no_child}, quorate:call({tree, code_server}, get))
-     end || Tree <- [#{}, #{durable => true}]]
+    create([server(pool, Init)], #{tree => #{children => #{pool => fresh}}}),
+    ?assertEqual([1, 2, 4, 3, 2], Read()),
+    ct_trees:cycle(),
+    ?assertEqual([1, 2, 4, 3, 2], Read()),
+    Start = fun(_) -> ct_plant:start_link(name(later), 5) end,
+    {ok, _} = ct_trees:call(pool, {ask, Start}),
+    ?assertEqual(6, gen_server:call(quorate_tree:whereis_name({tree, later}), add, ?MS)),
+    ?assertExit({noproc, _}, gen_server:call(name(nobody), get, ?MS)),
+    ?assertEqual({error, no_child}, quorate:call({tree, code_server}, get))
 end).
 
 a_fresh_root_has_names(Config) -> on_node(Config, fun() ->
@@ -79,16 +77,14 @@ an_adapter_stores_no_metadata(Config) -> on_node(Config, fun() ->
     Token = <<"s3cret-token">>,
     Login = fun(_) -> ok = logger:update_process_metadata(#{token => Token}), Token end,
     IsStored = fun() -> binary:match(term_to_binary(ct_waits:stored()), Token) =/= nomatch end,
-    [begin
-         create([server(a, none)], #{tree => Tree}),
-         {ok, ok} = saved(a, Login),
-         ?assert(IsStored()),
-         ok = quorate:change_sandbox(tree, #{tree => Tree#{children => #{a => ?MODULE}}}),
-         ?awaitMatch(false, begin ct_trees:save(), IsStored() end),
-         {ok, ok} = saved(a, Login),
-         ct_trees:cycle(),
-         ?assertEqual({false, hidden}, {IsStored(), state(a)})
-     end || Tree <- [#{}, #{durable => true}]]
+    create([server(a, none)], #{}),
+    {ok, ok} = saved(a, Login),
+    ?assert(IsStored()),
+    ok = quorate:change_sandbox(tree, #{tree => #{children => #{a => ?MODULE}}}),
+    ?awaitMatch(false, begin ct_trees:save(), IsStored() end),
+    {ok, ok} = saved(a, Login),
+    ct_trees:cycle(),
+    ?assertEqual({false, hidden}, {IsStored(), state(a)})
 end).
 
 %% `Registry' doesn't mind a further column in its table of partitions.
@@ -103,7 +99,7 @@ an_unknown_registry_is_reported(Config) ->
                             ok = quorate_tree_collector:await_events(),
                             0
                     end,
-             create(server(root, Init), #{tree => #{durable => true}}),
+             create(server(root, Init), #{tree => true}),
              {ok, 1} = saved([], add),
              ct_trees:cycle(),
              ?assertMatch({1, [_]}, {state([]), ?REGISTRY:lookup(Registry, news)}),
@@ -116,7 +112,8 @@ a_check_logs_other_trees(Config) -> on_node(Config, fun() ->
     [begin
          create(ct_plant:named({via, quorate_tree, tree}, 0), #{}),
          ct_trees:follow_log(),
-         ?assertMatch({ok, _}, quorate_tree:check(sender(Send), [], fun(_) -> ok end)),
+         ?assertMatch({ok, _}, quorate_tree:check(sender(Send), [{other_trees, true}],
+                                                  fun(_) -> ok end)),
          ?awaitMatch(true, state([]) > 1),
          ?assertMatch([_], logged("check/3 sends a message to the real tree tree"))
      end || Send <- sends()]
@@ -125,12 +122,12 @@ end).
 a_check_can_spare_other_trees(Config) -> on_node(Config, fun() ->
     create(ct_plant:named({via, quorate_tree, tree}, 0), #{}),
     [?assertMatch({ok, _}, quorate_tree:check(sender(Send), Options, fun(_) -> ok end))
-     || Send <- sends(), Options <- [[{other_trees, false}, {durable, true}],
+     || Send <- sends(), Options <- [[{other_trees, false}],
                                      #{other_trees => false, tree => true}]],
     Check = fun(Options) -> quorate_tree:check(sender(hd(sends())), Options, fun(_) -> ok end) end,
-    ?assertMatch({ok, _}, ct_trees:with_defaults(fun() -> Check([]) end)),
+    ?assertMatch({ok, _}, Check([])),
     ?assertEqual(0, gen_server:call({via, quorate_tree, tree}, get, ?MS)),
-    ?assertMatch({ok, _}, ct_trees:with_defaults(fun() -> Check([{other_trees, true}]) end)),
+    ?assertMatch({ok, _}, Check([{other_trees, true}])),
     ?awaitMatch(true, state([]) > 0),
     ?assertEqual({error, {badarg, other_trees}},
                  quorate_tree:check(server(root, 0), #{other_trees => no}, fun(_) -> ok end))
@@ -140,7 +137,7 @@ a_check_explains_a_name_in_use(Config) -> on_node(Config, fun() ->
     Singleton = ct_plant:named({via, quorate_tree, tree}, 0),
     create(Singleton, #{}),
     ct_trees:follow_log(),
-    Check = fun() -> quorate_tree:check(Singleton, [{durable, true}], fun(_) -> ok end) end,
+    Check = fun() -> quorate_tree:check(Singleton, [], fun(_) -> ok end) end,
     ?assertMatch({error, {start_failed, {already_started, _}}}, Check()),
     ?assertMatch([_], logged("stop the running tree first")),
     ok = quorate:stop_sandbox(tree),

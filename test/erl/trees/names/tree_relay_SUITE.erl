@@ -21,7 +21,7 @@ cases() ->
 
 %% But not with a restart of that child or of its tree.
 a_relay_ends_with_its_child(Config) -> on_node(Config, fun() ->
-    ct_trees:create([ct_plant:dynamic(guests, transient)], #{tree => #{durable => true}}),
+    ct_trees:create([ct_plant:dynamic(guests, transient)], #{tree => true}),
     [Early, Late, Crashing] =
         [begin
              {ok, _} = ct_trees:call(guests, {start_child, [{via, quorate_tree, {tree, Key}}, 0]}),
@@ -69,7 +69,7 @@ end).
 a_durable_stop_is_final(Config) -> on_node(Config, fun() ->
     Later = fun(From) -> self() ! fun(_) -> gen_server:reply(From, ok), exit(normal) end end,
     [begin
-         Pid = ct_trees:create(root(transient), #{tree => #{durable => true}}),
+         Pid = ct_trees:create(root(transient), #{tree => true}),
          assert_final(fun() -> Stop(Pid) end)
      end || Stop <- [fun(Pid) -> ok = gen_server:call(Pid, {stop, normal}, 30000) end,
                      fun(_) -> {ok, ok} = quorate:call(tree, {stop, normal}) end,

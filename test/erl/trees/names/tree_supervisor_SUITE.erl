@@ -17,7 +17,8 @@ suite() -> [{timetrap, {seconds, 240}}].
 all() ->
     [a_refusal_reaches_each_caller, a_saved_state_survives_a_refusal, a_timeout_deletes_nothing,
      a_test_moves_its_tree, a_test_learns_why_its_tree_stays_awake,
-     many_sleepers_get_no_relays, three_nodes_through_a_rolling_restart].
+     an_ended_room_is_not_listed, a_silent_owner_removes_no_room, a_first_call_keeps_its_timeout,
+     a_module_by_rpc, many_sleepers_get_no_relays, three_nodes_through_a_rolling_restart].
 
 init_per_suite(Given) ->
     Config = ct_cluster:start(quorate_ct:start(tree_supervisor), [], Given),
@@ -80,6 +81,69 @@ a_test_learns_why_its_tree_stays_awake(Config) -> with_elixir(Config, fun() ->
     ok = ?CASE:'crash!'(rooms, busy),
     ok = ?CASE:'sleep!'(rooms, busy),
     ok = quorate_supervisor:terminate_child(rooms, busy)
+end).
+
+%% The sandbox is held up, so the members don't learn of the exit until after the listing has begun.
+an_ended_room_is_not_listed(Config) -> on(first(Config), fun() ->
+    [begin
+         Spec = #{start => {?MODULE, start_link, [Id, {ok, 0}]}, restart => transient},
+         {ok, _} = quorate_supervisor:start_child(rooms, Spec),
+         #{node := Node} = lists:last(?config(workers, Config)),
+         {ok, #{pid := Wrapper}} = quorate:move_sandbox(id(Id), Node, #{timeout => ?WAIT_MS}),
+         [{_, Relay, _, _}] = quorate_supervisor:which_children(rooms),
+         ok = erpc:call(Node, ?MODULE, end_slowly, [id(Id), Wrapper, Reason]),
+         ?assertEqual({Id, [Relay || Stays]}, {Id, List(Id)}),
+         _ = quorate_supervisor:terminate_child(rooms, Id)
+     end || {Kind, List} <- [{"listed", fun(_) -> pids() end}, {"found", fun look_up/1}],
+            {Reason, Stays} <- [{normal, false}, {crash, true}],
+            Id <- [Kind ++ atom_to_list(Reason)]]
+end).
+
+a_silent_owner_removes_no_room(Config) ->
+    [First, #{node := Node} = Owner | _] = ?config(workers, Config),
+    on(First, fun() ->
+        [{ok, _} = open(Id, {ok, 0}) || Id <- [asleep, silent]],
+        true = ct_releases:sleep(id(asleep)),
+        {ok, _} = quorate:move_sandbox(id(silent), Node, #{timeout => ?WAIT_MS})
+    end),
+    OsPid = quorate_ct:call(Owner, os, getpid, []),
+    "" = os:cmd("kill -STOP " ++ OsPid),
+    Listed = try on(First, fun() -> quorate_supervisor:child_ids(rooms) end)
+             after os:cmd("kill -CONT " ++ OsPid)
+             end,
+    ?assertEqual([<<"asleep">>, <<"silent">>], Listed),
+    on(First, fun() ->
+        ?assertMatch({ok, #{status := sleeping}}, quorate:sandbox(id(asleep))),
+        [ok = quorate_supervisor:terminate_child(rooms, Id) || Id <- Listed]
+    end).
+
+%% The room doesn't finish its start, so nobody can be asked for its key.
+a_first_call_keeps_its_timeout(Config) -> on(first(Config), fun() ->
+    Spec = {?MODULE, start_link, [stuck, {ask, self()}]},
+    {error, timeout} = quorate_supervisor:start_child(rooms, Spec, #{timeout => 500}),
+    Room = receive {starting, Pid} -> Pid end,
+    Name = {via, quorate_supervisor, {rooms, stuck}},
+    {Us, Result} = timer:tc(fun() -> catch gen_server:call(Name, node, 200) end),
+    ?assertMatch({'EXIT', {timeout, _}}, Result),
+    ?assertWithin(3000, Us div 1000),
+    Room ! {result, {ok, 0}},
+    ?assertEqual(1, add(Name)),
+    ok = quorate_supervisor:terminate_child(rooms, stuck)
+end).
+
+a_module_by_rpc(Config) -> on(first(Config), fun() ->
+    [#{node := Member} | _] = ?config(members, Config),
+    Create = fun(Module) ->
+        rpc:call(Member, quorate, create_sandbox,
+                 [tree, Module, #{timeout => ?WAIT_MS, sleep_after => 3600000}])
+    end,
+    {ok, _} = Create(ct_bare_tree),
+    1 = ct_trees:call(a, add),
+    ct_trees:lose(),
+    ?assertEqual(1, ct_trees:state(a)),
+    ok = ct_trees:remove(),
+    ?assertMatch({error, {start_failed, _}}, Create(ct_counter)),
+    ok = ct_trees:remove()
 end).
 
 many_sleepers_get_no_relays(Config) ->
@@ -172,6 +236,16 @@ use(Shared, Round) ->
 id(Id) ->
     {ok, Text} = quorate_tree_names:id(Id),
     <<"room:", Text/binary>>.
+
+pids() -> [Pid || {_, Pid, _, _} <- quorate_supervisor:which_children(rooms)].
+
+look_up(Id) -> [quorate_tree:whereis_name(id(Id))] -- [undefined].
+
+end_slowly(Id, Wrapper, Reason) ->
+    {ok, Sandbox, _} = quorate_node_table:sandbox(Id),
+    ok = sys:suspend(Sandbox),
+    {ok, _} = timer:apply_after(300, sys, resume, [Sandbox]),
+    gen_server:stop(quorate_spec:root(Wrapper), Reason, ?WAIT_MS).
 
 open(Id, Init) -> quorate_supervisor:start_child(rooms, {?MODULE, start_link, [Id, Init]}).
 

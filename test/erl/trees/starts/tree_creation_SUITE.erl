@@ -53,12 +53,13 @@ the_wrapper_keeps_what_was_given(Config) -> on_node(Config, fun() ->
     Tree = #{on_restart => fresh, children => #{b => fresh}},
     Keys = #{restart => temporary, shutdown => 10, type => supervisor},
     _ = create(untyped, start(0), #{tree => maps:to_list(Tree), sleep_after => 60000}),
-    ?assertEqual({#{start => {quorate_tree, start_link, [start(0), Tree]}},
-                  #{checkpoint => #{}, sleep_after => 60000}}, stored(untyped)),
+    Mark = #{adopt => {durable, false}},
+    ?assertEqual({#{start => {quorate_tree, start_link, [start(0), maps:merge(Mark, Tree)]}},
+                  #{checkpoint => #{}, sleep_after => 60000, timers => true}}, stored(untyped)),
     [begin
          _ = create(Id, Spec, #{tree => true, checkpoint => #{interval => 9000}}),
-         ?assertEqual({Keys#{start => {quorate_tree, start_link, [start(0), #{}]}},
-                       #{checkpoint => #{interval => 9000}}}, stored(Id))
+         ?assertEqual({Keys#{start => {quorate_tree, start_link, [start(0), Mark]}},
+                       #{checkpoint => #{interval => 9000}, timers => true}}, stored(Id))
      end || {Id, Spec} <- [{map, Keys#{id => x, start => start(0)}},
                            {tuple, {x, start(0), temporary, 10, supervisor, []}}]],
     {ok, _} = create(plain, ct_counter:spec(), #{tree => false}),
@@ -84,7 +85,7 @@ end).
 
 the_error_names_the_option(Config) -> on_node(Config, fun() ->
     {error, {start_failed, {error, undef, [{ct_tally, start_link, _, [{hint, Hint}]}]}}} =
-        create(unwrapped, start(0), #{}),
+        create(unwrapped, start(0), #{tree => false}),
     ?assertNotEqual(nomatch, string:find(Hint, "tree: true"))
 end).
 

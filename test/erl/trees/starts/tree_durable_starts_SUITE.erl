@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% What reaches a durable tree before its restore, and what outlasts a tree.
+%% What reaches a tree before its restore, and what outlasts a tree.
 -module(tree_durable_starts_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
@@ -12,7 +12,7 @@
 -define(HOST_CASES, [hiding_a_subscriber_loads_no_code]).
 -include("../ct_trees.hrl").
 
--define(DURABLE, #{tree => #{durable => true}}).
+-define(TREE, #{tree => true}).
 -define(REGISTRY, 'Elixir.Registry').
 
 cases() ->
@@ -31,7 +31,7 @@ end_per_testcase(_, _) -> ok.
 topics_wait_for_the_restore(Config) -> on_node(Config, fun() ->
     Subscriber = fun(Id) -> server(Id, fun() -> ?REGISTRY:register(topics, news, Id), 0 end) end,
     Subscribed = fun() -> lists:sort([Id || {_, Id} <- ?REGISTRY:lookup(topics, news)]) end,
-    create([Subscriber(old)], ?DURABLE),
+    create([Subscriber(old)], ?TREE),
     {ok, 1} = saved(old, add),
     Children = [Subscriber(old), Subscriber(new), server(slow, barrier())],
     ok = quorate:change_sandbox(tree, #{spec => ct_plant:tree(Children)}),
@@ -39,8 +39,7 @@ topics_wait_for_the_restore(Config) -> on_node(Config, fun() ->
          during_start(fun() -> ?awaitMatch([], Subscribed()) end),
          ?assertEqual({1, 0}, {state(old), state(new)}),
          ?assertEqual([new, old], Subscribed())
-     end || _ <- [1, 2]],
-    ok = quorate:change_sandbox(tree, #{tree => #{durable => false}})
+     end || _ <- [1, 2]]
 end).
 
 a_slow_init_gets_no_broadcasts(Config) -> on_node(Config, fun() ->
@@ -49,7 +48,7 @@ a_slow_init_gets_no_broadcasts(Config) -> on_node(Config, fun() ->
     [begin
          Init = fun() -> _ = [?REGISTRY:register(Registry, news, Value) || Value <- Values], 0 end,
          Subscribed = fun() -> [Value || {_, Value} <- ?REGISTRY:lookup(Registry, news)] end,
-         create(server(root, Init), ?DURABLE),
+         create(server(root, Init), ?TREE),
          {ok, 1} = saved([], add),
          Slow = server(root, fun() -> State = Init(), Barrier(), State end),
          ok = quorate:change_sandbox(tree, #{spec => Slow}),
@@ -70,7 +69,7 @@ hiding_a_subscriber_loads_no_code(Config) -> on_node(Config, fun() ->
                    Test ! {loaded, erlang:loaded() -- Before},
                    0
            end,
-    create(server(root, Init), ?DURABLE),
+    create(server(root, Init), ?TREE),
     {ok, 1} = saved([], add),
     receive {loaded, _} -> ok end,
     true = ct_trees:sleep(),
@@ -91,7 +90,7 @@ await_broadcast_in_init(Timeout, Config) -> on_node(Config, fun() ->
                    _ = [Pid ! {price, 0} || {Pid, _} <- ?REGISTRY:lookup(topics, prices)],
                    receive {price, Price} -> Price after Timeout -> exit(no_price) end
            end,
-    create(server(root, Init), ?DURABLE),
+    create(server(root, Init), ?TREE),
     {ok, 1} = saved([], add),
     true = ct_trees:sleep(),
     ?awaitMatch({ok, 1}, saved([], get)),
@@ -100,7 +99,7 @@ end).
 
 groups_wait_for_the_restore(Config) -> on_node(Config, fun() ->
     Init = fun() -> ok = pg:join(news, self()), 0 end,
-    create(server(root, Init), ?DURABLE),
+    create(server(root, Init), ?TREE),
     {ok, 1} = saved([], add),
     Barrier = barrier(),
     Start = fun() -> Started = ct_plant:start_link(Init), Barrier(), Started end,
@@ -111,7 +110,7 @@ end).
 
 siblings_find_a_group(Config) -> on_node(Config, fun() ->
     create([server(a, fun() -> pg:join(a, self()) end),
-            server(b, fun() -> timer:sleep(50), [_] = pg:get_members(a), 0 end)], ?DURABLE),
+            server(b, fun() -> timer:sleep(50), [_] = pg:get_members(a), 0 end)], ?TREE),
     {ok, 1} = saved(b, add),
     ct_trees:cycle(),
     ?assertEqual(1, state(b))
@@ -123,7 +122,7 @@ an_unlinked_task_of_init(Config) -> on_node(Config, fun() ->
                    fun() -> timer:sleep(100), Server ! fun(_) -> Test ! loaded, 10 end end
            end,
     [begin
-         create(server(root, fun() -> {ok, _} = Start(Load(self())), 0 end), ?DURABLE),
+         create(server(root, fun() -> {ok, _} = Start(Load(self())), 0 end), ?TREE),
          receive loaded -> ok end,
          {ok, 11} = saved([], add),
          ct_trees:cycle(),
@@ -136,14 +135,14 @@ end).
 work_outlasts_a_normal_exit(Config) -> on_node(Config, fun() ->
     Barrier = barrier(),
     [begin
-         create((server(root, 0))#{restart => transient}, ?DURABLE),
+         create((server(root, 0))#{restart => transient}, ?TREE),
          ok = quorate:cast(tree, fun(_) -> erlang:Spawn(Barrier), exit(normal) end),
          ct_releases:await_status(tree, not_found),
          Work = receive {reached, Pid} -> Pid after 10000 -> error(killed) end,
          ?assert(is_process_alive(Work)),
          Work ! go
      end || Spawn <- [spawn, spawn_link]],
-    create(server(root, 0), ?DURABLE),
+    create(server(root, 0), ?TREE),
     {ok, ok} = saved([], fun(_) -> spawn(Barrier) end),
     Stopped = reached(),
     ct_trees:remove(),
@@ -151,7 +150,7 @@ work_outlasts_a_normal_exit(Config) -> on_node(Config, fun() ->
 end).
 
 lost_handlers_are_set_aside(Config) -> on_node(Config, fun() ->
-    create([#{id => events, start => {gen_event, start_link, [{local, events}]}}], ?DURABLE),
+    create([#{id => events, start => {gen_event, start_link, [{local, events}]}}], ?TREE),
     ok = gen_event:add_handler(events, ct_plant, {member, self()}),
     ct_trees:save(),
     ct_trees:lose(),

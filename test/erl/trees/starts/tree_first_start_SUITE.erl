@@ -102,7 +102,7 @@ starts(Id) -> persistent_term:get({starts, Id}, 0).
 
 create(Id, Options) ->
     {error, timeout} = quorate:create_sandbox(Id, {?MODULE, start_link, [Id]},
-                                              Options#{tree => #{durable => true}, timeout => 500}),
+                                              Options#{tree => true, timeout => 500}),
     ?awaitMatch(1, starts(Id)).
 
 await_slow(Id) ->

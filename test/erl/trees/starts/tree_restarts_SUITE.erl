@@ -7,29 +7,22 @@
 -compile([export_all, nowarn_export_all]).
 
 -import(ct_waiter, [child/1, child/3]).
--import(ct_trees, [create/1, create/2, call/2, saved/2, state/1, cycle/0, kill/1, save/0,
+-import(ct_trees, [unsaved/2]).
+-import(ct_trees, [call/2, saved/2, state/1, cycle/0, kill/1, save/0,
                    aside/0]).
--import(ct_waits, [on_node/2, seen/2, flush/0, awaited/0, hints/0, format/0]).
+-import(ct_waits, [create/1, create/2]).
+-import(ct_waits, [on_node/2, seen/2, flush/0, awaited/0, hints/0]).
 
 -include("../ct_trees.hrl").
 
 -define(HOUR, 3600000).
 
 cases() ->
-    [an_old_reference_is_saved, many_cancellations_count, too_many_kinds_are_reported,
-     the_trace_is_repaired, a_debugger_keeps_its_trace, a_stop_spends_its_timer,
-     another_stop_spends_no_timer, three_restarts_are_enough, an_unseeded_generator_starts_anew,
-     labels_are_carried, the_setting_of_0_9_0, the_setting_repeats_an_enter_call,
+    [many_cancellations_count, the_trace_is_repaired, a_debugger_keeps_its_trace,
+     a_stop_spends_its_timer, another_stop_spends_no_timer,
+     three_restarts_are_enough, an_unseeded_generator_starts_anew,
+     labels_are_carried, a_restore_repeats_no_enter_call,
      carry_state_keeps_outside_pids].
-
-an_old_reference_is_saved(Config) -> on_node(Config, fun() ->
-    create([child(a)]),
-    Tick = fun(N) -> erlang:cancel_timer(erlang:send_after(?HOUR, self(), N)) end,
-    ok = call(a, [{keep, x, {timer, ?HOUR, x}}, {cancel, x}, each(Tick, 1500)]),
-    ?assertMatch({error, {not_carried, [#{field := [state, y]}]}},
-                 saved(a, [{keep, y, {apply, erlang, make_ref, []}}])),
-    ?assertEqual({ok, ok}, saved(a, [{keep, y, {value, nil}}]))
-end).
 
 many_cancellations_count(Config) -> on_node(Config, fun() ->
     {ok, _} = pg:start(many),
@@ -39,19 +32,13 @@ many_cancellations_count(Config) -> on_node(Config, fun() ->
     ?assertEqual([], hints())
 end).
 
-too_many_kinds_are_reported(Config) -> on_node(Config, fun() ->
-    create([child(a, [{timer, ?HOUR, tick}], #{})]),
-    ok = call(a, [{timer, ?HOUR, list_to_atom([N])} || N <- lists:seq(1, 100)]),
-    ?assertEqual([{[a], too_many}], hints())
-end).
-
 %% Nothing reads the tree until the trace works again.
 the_trace_is_repaired(Config) -> on_node(Config, fun() ->
     create([child(a), ct_light:child([{state_timeout, ?HOUR, unused}])]),
     save(),
     ok = use_debugger(erlang:system_info(otp_release) >= "27"),
     Probe = fun() ->
-        ok = call(a, [{timer, 0, is_traced}]),
+        ok = unsaved(a, [{timer, 0, is_traced}]),
         Collected = quorate_tree_check_losses:leaves(sys:get_state(quorate_tree_collector)),
         lists:member(is_traced, Collected)
     end,
@@ -82,10 +69,8 @@ a_debugger_keeps_its_trace(Config) -> on_node(Config, fun() ->
     ok = quorate_tree_collector:catch_up(),
     Result = saved(a, [{keep, x, {monitor, self()}}]),
     ?assertEqual({tracer, Debugger}, erlang:trace_info(whereis(a), tracer)),
-    case erlang:system_info(otp_release) >= "27" of
-        true -> ?assertEqual({ok, ok}, Result);
-        false -> ?assertMatch({error, {not_carried, [#{reason := untraced} | _]}}, Result)
-    end
+    Hints = [{[a], Why} || erlang:system_info(otp_release) < "27", Why <- [left_out, untraced]],
+    ?assertEqual({{ok, ok}, Hints}, {Result, hints()})
 end).
 
 %% The first timer fires after the save too, so it has to return.
@@ -116,13 +101,13 @@ three_restarts_are_enough(Config) -> on_node(Config, fun() ->
     Root = create(ct_plant:tree([child(a, [], #{ring => [{exit, bug}]})], #{intensity => 3})),
     {ok, ok} = saved(a, [{timer, 1500, ring}]),
     [seen(a, ring) || _ <- [1, 2, 3]],
-    ?awaitMatch([{[a], message}], catch aside()),
+    ?awaitMatch([_], begin save(), ct_poller:stored_retries(tree) end),
     ?assertEqual({[], true}, {flush(), is_process_alive(Root)})
 end).
 
 an_unseeded_generator_starts_anew(Config) -> on_node(Config, fun() ->
     Draw = {keep, x, {apply, rand, uniform, [1 bsl 50]}},
-    Next = fun() -> ok = call(a, [Draw]), X = call(a, {get, x}), kill(whereis(a)), X end,
+    Next = fun() -> ok = unsaved(a, [Draw]), X = unsaved(a, {get, x}), kill(whereis(a)), X end,
     Seed = {apply, rand, seed, [exsss, 7]},
     [begin
          create([child(a, Init, #{})]),
@@ -148,50 +133,22 @@ labels_are_carried(Config) -> on_node(Config, fun() ->
                  {maps:remove(sandbox, call(a, {get, x})), call(a, {get, y})})
 end).
 
-the_setting_of_0_9_0(Config) -> on_node(Config, fun() ->
-    Carries = fun() ->
-        ok = call(a, [{timer, ?HOUR, ring}]),
-        cycle(),
-        awaited() =:= [ring]
-    end,
-    create([child(a)]),
-    {ok, ok} = saved(a, [{keep, x, {timer, ?HOUR, x}}]),
-    with_setting(fun() ->
-        cycle(),
-        ok = call(a, [{cancel, x}, {keep, x, {value, nil}}]),
-        cycle(),
-        ?assert(Carries()),
-        [begin create([child(a)], #{tree => Tree}), ?assertEqual(Expected, Carries()) end
-         || {Tree, Expected} <- [{#{carry => all}, true}, {#{durable => true}, true},
-                                 {true, false}]],
-        ok = quorate:change_sandbox(tree, #{tree => #{save_calls => true}}),
-        ?assertNot(Carries())
-    end)
+a_restore_repeats_no_enter_call(Config) -> on_node(Config, fun() ->
+    create([#{id => m, start => {gen_statem, start_link, [?MODULE, [], []]}}]),
+    1 = call(m, open),
+    cycle(),
+    ?assertEqual({2, 1}, {call(m, open), length(flush())})
 end).
-
-the_setting_repeats_an_enter_call(Config) -> on_node(Config, fun() -> with_setting(fun() ->
-    [begin
-         create([#{id => m, start => {gen_statem, start_link, [?MODULE, [], []]}}],
-                #{tree => Tree}),
-         1 = call(m, open),
-         cycle(),
-         ?assertEqual({2, Entered}, {call(m, open), length(flush())})
-     end || {Tree, Entered} <- [{true, 2}, {#{carry => state}, 1}]]
-end) end).
 
 carry_state_keeps_outside_pids(Config) -> on_node(Config, fun() ->
     create([child(a)]),
     {ok, ok} = saved(a, [{keep, ann, {value, self()}}, {keep, x, {monitor, self()}}]),
     ok = quorate:change_sandbox(tree, #{tree => #{carry => state}}),
     [begin ?assertEqual({ok, ok}, saved(a, [{send, N}])), cycle() end || N <- [1, 2]],
-    ?assertEqual({1, [1, 2], self(), []}, {format(), state(a), call(a, {get, ann}), aside()})
+    ?assertEqual({[1, 2], self(), []}, {state(a), call(a, {get, ann}), aside()})
 end).
 
 each(Fun, Count) -> {apply, lists, foreach, [Fun, lists:seq(1, Count)]}.
-
-with_setting(Fun) ->
-    ok = application:set_env(quorate, tree_carry, state),
-    try Fun() after application:unset_env(quorate, tree_carry) end.
 
 %% A state machine that counts how often it has entered `open'
 

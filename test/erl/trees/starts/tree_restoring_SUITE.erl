@@ -11,17 +11,17 @@
 
 -include("../ct_trees.hrl").
 
--define(DURABLE, #{tree => #{durable => true}}).
+-define(TREE, #{tree => true}).
 
 cases() ->
-    [a_root, handle_continue_may_ask, a_later_callback_gets_false, a_plain_tree, kinds_of_children,
+    [a_root, handle_continue_may_ask, a_later_callback_gets_false, kinds_of_children,
      a_child_restarts_alone, on_restart_fresh, restart_child_begins_anew, dynamic_children,
      a_server_starts_a_successor, a_reset_child, a_rollback, thousands_of_named_children,
      a_changed_id_is_reported].
 
 a_root(Config) -> on_node(Config, fun() ->
     ?assertNot(quorate_tree:restoring()),
-    create(server(root, asks(root)), ?DURABLE),
+    create(server(root, asks(root)), ?TREE),
     ?assertNot(answer(root)),
     {ok, 1} = saved([], add),
     [begin Restart(), ?assertEqual({true, 1}, {answer(root), state([])}) end
@@ -30,7 +30,7 @@ a_root(Config) -> on_node(Config, fun() ->
 end).
 
 handle_continue_may_ask(Config) -> on_node(Config, fun() ->
-    create(server(root, {continue, asks(root)}), ?DURABLE),
+    create(server(root, {continue, asks(root)}), ?TREE),
     ?assertNot(answer(root)),
     cycle(),
     ?assert(answer(root))
@@ -38,18 +38,11 @@ end).
 
 a_later_callback_gets_false(Config) -> on_node(Config, fun() ->
     Later = fun() -> ct_trees:call([], {ask, fun(_) -> quorate_tree:restoring() end}) end,
-    create(server(root, asks(root)), ?DURABLE),
+    create(server(root, asks(root)), ?TREE),
     {ok, 1} = saved([], add),
     ?assertEqual({false, false}, {answer(root), Later()}),
     cycle(),
     ?assertEqual({true, false}, {answer(root), Later()})
-end).
-
-a_plain_tree(Config) -> on_node(Config, fun() ->
-    create(server(root, asks(root)), #{}),
-    {ok, 1} = saved([], add),
-    cycle(),
-    ?assertEqual({false, false, 1}, {answer(root), answer(root), state([])})
 end).
 
 kinds_of_children(Config) -> on_node(Config, fun() ->
@@ -58,8 +51,7 @@ kinds_of_children(Config) -> on_node(Config, fun() ->
     Ids = [atom, via, unnamed, fresh, adapted],
     Children = [named(atom, asks(atom)), Via, server(unnamed, asks(unnamed)),
                 named(fresh, asks(fresh)), named(adapted, asks(adapted))],
-    create(Children, #{tree => #{durable => true,
-                                 children => #{fresh => fresh, adapted => ?MODULE}}}),
+    create(Children, #{tree => #{children => #{fresh => fresh, adapted => ?MODULE}}}),
     ?assertEqual([false || _ <- Ids], lists:map(fun answer/1, Ids)),
     ok = quorate:change_sandbox(tree, #{spec => ct_plant:tree([named(new, asks(new)) | Children])}),
     cycle(),
@@ -76,7 +68,7 @@ a_child_restarts_alone(Config) -> restarts_alone(restore, {true, 1}, Config).
 on_restart_fresh(Config) -> restarts_alone(fresh, {false, 0}, Config).
 
 restarts_alone(OnRestart, Expected, Config) -> on_node(Config, fun() ->
-    create([named(a, asks(a))], #{tree => #{durable => true, on_restart => OnRestart}}),
+    create([named(a, asks(a))], #{tree => #{on_restart => OnRestart}}),
     ?assertNot(answer(a)),
     {ok, 1} = saved(a, add),
     ok = ct_trees:kill(whereis(a)),
@@ -86,7 +78,7 @@ end).
 
 restart_child_begins_anew(Config) -> on_node(Config, fun() ->
     {_, _, Args} = ct_plant:tree([named(a, asks(a))]),
-    create({supervisor, start_link, [{local, top} | Args]}, ?DURABLE),
+    create({supervisor, start_link, [{local, top} | Args]}, ?TREE),
     {ok, 1} = saved(a, add),
     {ok, {ok, _}} = ct_trees:run(fun() ->
         ok = supervisor:terminate_child(top, a),
@@ -98,7 +90,7 @@ end).
 
 %% The second child has the name of the first, whose state is still in the last snapshot.
 dynamic_children(Config) -> on_node(Config, fun() ->
-    create([ct_plant:dynamic(pool, permanent)], ?DURABLE),
+    create([ct_plant:dynamic(pool, permanent)], ?TREE),
     ok = persistent_term:put(?MODULE, asks(a)),
     Start = fun() -> {ok, _} = supervisor:start_child(pool, [a, fun ?MODULE:ask/0]), ok end,
     {ok, ok} = ct_trees:run(Start, #{}),
@@ -118,7 +110,7 @@ ask() -> (persistent_term:get(?MODULE))().
 a_server_starts_a_successor(Config) -> on_node(Config, fun() ->
     Init = asks(helper),
     Start = fun() -> {ok, _} = ct_plant:start_link(helper, Init), 0 end,
-    create(server(root, Start), ?DURABLE),
+    create(server(root, Start), ?TREE),
     ?assertNot(answer(helper)),
     cycle(),
     ?assert(answer(helper)),
@@ -127,7 +119,7 @@ a_server_starts_a_successor(Config) -> on_node(Config, fun() ->
 end).
 
 a_reset_child(Config) -> on_node(Config, fun() ->
-    create([named(a, asks(a)), named(b, asks(b))], ?DURABLE),
+    create([named(a, asks(a)), named(b, asks(b))], ?TREE),
     [{false, {ok, 1}} = {answer(Id), saved(Id, add)} || Id <- [a, b]],
     ok = quorate_tree:reset(tree, a),
     ?assertEqual([{false, 0}, {true, 1}], [{answer(Id), state(Id)} || Id <- [a, b]]),
@@ -136,7 +128,7 @@ end).
 
 a_changed_id_is_reported(Config) -> on_node(Config, fun() ->
     Child = named(a, asks(a)),
-    create([Child], ?DURABLE),
+    create([Child], ?TREE),
     {false, {ok, 1}} = {answer(a), saved(a, add)},
     ok = ct_trees:follow_log(),
     ok = quorate:change_sandbox(tree, #{spec => ct_plant:tree([Child#{id := b}])}),
@@ -147,7 +139,7 @@ a_changed_id_is_reported(Config) -> on_node(Config, fun() ->
 end).
 
 a_rollback(Config) -> on_node(Config, fun() ->
-    create([named(a, asks(a))], ?DURABLE),
+    create([named(a, asks(a))], ?TREE),
     {false, {ok, 1}} = {answer(a), saved(a, add)},
     {error, _} = ct_trees:run(fun() -> 2 = gen_server:call(a, add), exit(bug) end, #{save => true}),
     ?assertEqual({true, 1, []}, {answer(a), state(a), notes()})
@@ -157,7 +149,7 @@ thousands_of_named_children(Config) -> on_node(Config, fun() ->
     Numbers = lists:seq(1, 2000),
     ok = persistent_term:put(?MODULE, asks(child)),
     Answers = fun() -> lists:usort([answer(child) || _ <- Numbers]) end,
-    create([ct_plant:dynamic(pool, permanent)], ?DURABLE),
+    create([ct_plant:dynamic(pool, permanent)], ?TREE),
     Start = fun(N) ->
         {ok, _} = supervisor:start_child(pool, [{via, quorate_tree, {tree, N}}, fun ?MODULE:ask/0])
     end,

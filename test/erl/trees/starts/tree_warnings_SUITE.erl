@@ -12,7 +12,7 @@
 
 cases() ->
     [another_loop_of_gen_server, a_change_drops_an_option, another_start_module,
-     rules_of_missing_modules, durable_is_added_later].
+     rules_of_missing_modules].
 
 %% Changes what Quorate expects of the loop, since the node needs its gen_server.
 another_loop_of_gen_server(Config) ->
@@ -37,8 +37,8 @@ a_change_drops_an_option(Config) -> on_node(Config, fun() ->
     create([ct_plant:server(a, 0)], #{tree => #{on_restart => fresh, wake_for_timers => false}}),
     follow_log(),
     [ok = quorate:change_sandbox(tree, #{tree => Tree})
-     || Tree <- [#{on_restart => restore, save_calls => true}, #{children => #{a => keep}}]],
-    next_line("drops \\[\\{save_calls,true\\}\\].*repeat")
+     || Tree <- [#{on_restart => restore, carry => state}, #{children => #{a => keep}}]],
+    next_line("drops \\[\\{carry,state\\}\\].*repeat")
 end).
 
 another_start_module(Config) -> on_node(Config, fun() ->
@@ -58,28 +58,6 @@ rules_of_missing_modules(Config) -> on_node(Config, fun() ->
     ok = application:unset_env(quorate, tree_rules),
     next_line("tree_rules .*Renamed"),
     next_line("tree_rules .*no_such_adapter")
-end).
-
-durable_is_added_later(Config) -> on_node(Config, fun() ->
-    Durable = #{tree => #{durable => true}},
-    Notes = fun() -> [Detail || #{name := trees_not_durable, detail := Detail}
-                                    <- map_get(notes, quorate:perform_health_check())] end,
-    Supervise = fun(Prefix) ->
-        {ok, Pid} = quorate_supervisor:start_link(#{name => rooms, registry => quorate_tree,
-                                                    prefix => Prefix}),
-        gen_server:stop(Pid)
-    end,
-    [begin
-         ok = Supervise("room:"),
-         create({ct_plant, 0}, #{}),
-         ?assertEqual([], Notes()),
-         Ask(),
-         ?awaitMatch([<<"durable: true is missing in \"tree\"">>], Notes()),
-         ok = quorate:change_sandbox(tree, Durable),
-         ?awaitMatch([], Notes())
-     end || Ask <- [fun() -> Supervise("tr") end,
-                    fun() -> Supervise("tr"), ct_trees:cycle() end,
-                    fun() -> quorate:ensure_sandbox(tree, {ct_plant, 0}, Durable) end]]
 end).
 
 next_line(Pattern) ->

@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% A durable tree that starts after a deadline which its `init' computes.
+%% A tree that starts after a deadline which its `init' computes.
 -module(tree_deadlines_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
@@ -38,7 +38,7 @@ end).
 check_sees_an_unheard_broadcast(Config) -> on_node(Config, fun() ->
     Announce = fun() -> 'Elixir.Registry':dispatch(topics, news, fun(_) -> ok end) end,
     Start = {gen_server, start_link, [?MODULE, {Announce, none}, []]},
-    {ok, #{hints := Hints}} = quorate_tree:check(Start, #{durable => true}, fun(_) -> ok end),
+    {ok, #{hints := Hints}} = quorate_tree:check(Start, #{}, fun(_) -> ok end),
     ?assertMatch([_], [Hint || #{reason := sends_before_restore} = Hint <- Hints])
 end).
 
@@ -61,7 +61,7 @@ closes_once(Name, Set, WhenLate) ->
                     end
             end,
     ct_trees:create({gen_server, start_link, [Name, ?MODULE, {Begin, Close}, []]},
-                    #{tree => #{durable => true}}),
+                    #{tree => true}),
     {ok, ok} = ct_trees:saved([], {bid, 7, Set}),
     ?assertEqual([7], receive {closed, Bids} -> Bids after 30000 -> none end),
     ct_releases:await_status(tree, not_found).

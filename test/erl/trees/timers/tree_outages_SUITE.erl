@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% `tree_retry_timers', `tree_call_grace' and `restoring/0' on real nodes: with isolation, moves,
+%% Retries of timers, `tree_call_grace' and `restoring/0' on real nodes: with isolation, moves,
 %% eviction and the end of a node.
 -module(tree_outages_SUITE).
 -include_lib("common_test/include/ct.hrl").
@@ -11,7 +11,6 @@
 -import(ct_poller, [call/2, info/2]).
 
 -define(WAIT, #{timeout => 60000}).
--define(DURABLE, #{durable => true}).
 %% With its default priority, an isolated tree would starve on a busy machine.
 -define(ISOLATED, #{isolation => #{priority => normal}}).
 -define(HOUR, 3600000).
@@ -29,7 +28,7 @@ init_per_testcase(_, Given) ->
     Config = [{members, ct_crowd:members(["q1"], ["--sleeping-max", "0"], Started)} | Started],
     First = worker("w1", Config),
     Ids = on(First, fun() ->
-        [ct_poller:create(of_init, root, ?DURABLE, Options) || Options <- [?ISOLATED, #{}]]
+        [ct_poller:create(of_init, root, #{}, Options) || Options <- [?ISOLATED, #{}]]
     end),
     [{first, First}, {second, worker("w2", Config)}, {ids, Ids} | Config].
 
@@ -68,7 +67,7 @@ a_pause_outlasts_its_node(Config) ->
 %% These trees have no timer, so they look idle once their callers have given up.
 a_slow_call_finishes(Config) -> on(?config(second, Config), fun() ->
     Ids = [begin
-               Id = ct_poller:create(no_timer, root, ?DURABLE, Options#{sleep_after => 2000}),
+               Id = ct_poller:create(no_timer, root, #{}, Options#{sleep_after => 2000}),
                begin_slow_calls(12000, [Id]),
                Id
            end || Options <- [?ISOLATED, #{}]],
@@ -98,9 +97,8 @@ sigterm_cuts_the_grace(Config) ->
 
 worker(Name, Config) ->
     Worker = ct_crowd:worker(Name, ?config(members, Config), #{memory => 4096}, [], Config),
-    %% `defaults' turns `tree_retry_timers' on, also in isolation.
     ok = on(Worker, fun() ->
-        application:set_env([{quorate, [{defaults, "0.13"}, {tree_call_grace, ?HOUR}]}])
+        application:set_env([{quorate, [{tree_call_grace, ?HOUR}]}])
     end),
     Worker.
 

@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% Timers that crash their servers during an outage, with and without `tree_retry_timers'. The first
+%% Timers that crash their servers during an outage. The first
 %% pause takes 8 s, so the trees of a case run side by side.
 -module(tree_retries_SUITE).
 -include_lib("common_test/include/ct.hrl").
@@ -11,18 +11,15 @@
 
 -include("../ct_trees.hrl").
 
--define(DURABLE, #{durable => true}).
 -define(WAIT, #{timeout => 30000}).
 
 cases() ->
-    [loops_outlast_an_outage, pauses_grow, the_reference_cancels_it, only_crashed_timers_return,
-     without_the_setting, a_loop_of_init_needs_no_setting].
+    [loops_outlast_an_outage, pauses_grow, the_reference_cancels_it, only_crashed_timers_return].
 
-loops_outlast_an_outage(Config) -> on_node(Config, true, fun() ->
-    Ids = [create(Loop, Place, Options)
+loops_outlast_an_outage(Config) -> on_node(Config, fun() ->
+    Ids = [create(Loop, Place, #{})
            || Loop <- [send_after, start_timer, of_init, interval, state_timeout],
-              Place <- [root, child, strict_child],
-              Options <- [?DURABLE | [#{} || Loop =/= interval]]],
+              Place <- [root, child, strict_child]],
     ct_poller:outage(crash),
     lists:foreach(fun ct_poller:await_pause/1, Ids),
     ?awaitMatch([<<_/binary>> | _], findings()),
@@ -35,8 +32,8 @@ loops_outlast_an_outage(Config) -> on_node(Config, true, fun() ->
 end).
 
 %% A kill or a sleep neither ends the pause nor begins the series again.
-pauses_grow(Config) -> on_node(Config, true, fun() ->
-    [_, Killed, Asleep] = Ids = [create(Loop, Place, ?DURABLE)
+pauses_grow(Config) -> on_node(Config, fun() ->
+    [_, Killed, Asleep] = Ids = [create(Loop, Place, #{})
                                  || {Loop, Place} <- [{send_after, child}, {send_after, root},
                                                       {of_init, child}]],
     ct_poller:outage(crash),
@@ -52,8 +49,8 @@ pauses_grow(Config) -> on_node(Config, true, fun() ->
     ?awaitMatch([_, _, _], findings())
 end).
 
-the_reference_cancels_it(Config) -> on_node(Config, true, fun() ->
-    Id = create(send_after, child, ?DURABLE),
+the_reference_cancels_it(Config) -> on_node(Config, fun() ->
+    Id = create(send_after, child, #{}),
     ct_poller:outage(crash),
     await_pause(Id),
     ?awaitMatch([<<"child poller (ct_poller): it crashes on a timer", _/binary>>], findings()),
@@ -62,10 +59,10 @@ the_reference_cancels_it(Config) -> on_node(Config, true, fun() ->
     ?assertEqual({[], []}, {info(Id, timers), ct_poller:stored_retries(Id)})
 end).
 
-only_crashed_timers_return(Config) -> on_node(Config, true, fun() ->
+only_crashed_timers_return(Config) -> on_node(Config, fun() ->
     Member = ct_waits:member(),
-    Stopping = [create(send_after, Place, ?DURABLE) || Place <- [root, child]],
-    Watching = create({monitor, Member}, child, ?DURABLE),
+    Stopping = [create(send_after, Place, #{}) || Place <- [root, child]],
+    Watching = create({monitor, Member}, child, #{}),
     ct_poller:outage(stop),
     exit(Member, kill),
     [begin
@@ -76,33 +73,7 @@ only_crashed_timers_return(Config) -> on_node(Config, true, fun() ->
     [?assertNotEqual(nomatch, string:find(Text, "on which it has stopped")) || Text <- findings()]
 end).
 
-without_the_setting(Config) -> on_node(Config, false, fun() ->
-    ok = ct_trees:follow_log(),
-    [Resent, Discarded] = Ids =
-        [create(send_after, root, ?DURABLE), create(send_after, child, #{})],
-    ct_poller:outage(crash),
-    [?awaitMatch([#{reason := message}], catch info(Id, set_aside)) || Id <- Ids],
-    ct_trees:await_log("The setting tree_retry_timers"),
-    ?awaitMatch([_, _], findings()),
-    ct_poller:outage(none),
-    ?assertEqual([[], []], [info(Id, timers) || Id <- Ids]),
-    ok = quorate_tree:resend(Resent, all),
-    await_polls(Resent),
-    ok = quorate_tree:discard(Discarded, all),
-    ?awaitMatch([], findings())
-end).
-
-a_loop_of_init_needs_no_setting(Config) -> on_node(Config, false, fun() ->
-    ok = ct_trees:follow_log(),
-    Id = create(of_init, child, ?DURABLE),
-    ct_poller:outage({crashes, 3}),
-    ct_trees:await_log("tree_retry_timers"),
-    await_polls(Id),
-    ?awaitMatch([], findings())
-end).
-
-on_node(Config, IsOn, Fun) -> quorate_ct:on(?config(node, Config), fun() ->
-    ok = application:set_env(quorate, tree_retry_timers, IsOn),
+on_node(Config, Fun) -> quorate_ct:on(?config(node, Config), fun() ->
     try Fun() of
         _ -> ok
     after

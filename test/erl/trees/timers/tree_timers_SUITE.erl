@@ -7,9 +7,10 @@
 -compile([export_all, nowarn_export_all]).
 
 -import(ct_waiter, [child/1, child/3]).
--import(ct_trees, [create/1, create/2, call/2, saved/2, state/1, cycle/0, lose/0, sleep/0, kill/1,
+-import(ct_trees, [call/2, saved/2, state/1, cycle/0, lose/0, sleep/0, kill/1,
                    save/0, problems/0]).
--import(ct_waits, [on_node/2, seen/2, flush/0, waits/0, awaited/0, hints/0, format/0, deploy/1]).
+-import(ct_waits, [create/1, create/2]).
+-import(ct_waits, [on_node/2, seen/2, flush/0, waits/0, awaited/0, deploy/1]).
 
 -include("../ct_trees.hrl").
 
@@ -18,9 +19,9 @@
 
 cases() ->
     [each_timer_fires_once, references_still_cancel, a_loop_neither_stops_nor_doubles,
-     a_canceled_timer_stays_canceled, some_timers_of_init_run_again, server_timeouts,
+     a_canceled_timer_stays_canceled, only_new_timers_of_init_run, server_timeouts,
      the_timeout_of_init_ends, machine_timeouts, overdue_timers_come_first, a_tree_wakes,
-     sleep_after_leaves_a_waiting_tree_awake, a_root_finishes_on_an_overdue_timer,
+     a_stored_plain_tree_stays_awake_for_a_timer, a_root_finishes_on_an_overdue_timer,
      a_revert_keeps_the_time_left, a_revert_holds_overdue_timers, held_timeouts_of_a_machine,
      work_waits_for_the_state, a_root_exits_before_its_restore,
      a_slow_init_has_no_successors, a_slow_continue_has_no_successors,
@@ -50,8 +51,8 @@ references_still_cancel(Config) -> on_node(Config, fun() ->
                           fun() -> kill(whereis(a)) end]],
     ok = call(a, [{cancel, x}]),
     cycle(),
-    ?assertMatch({[{canceled, x, true}], [{timer, y, At}], 2} when abs(At - Due) < 10,
-                 {state(a), waits(), format()})
+    ?assertMatch({[{canceled, x, true}], [{timer, y, At}]} when abs(At - Due) < 10,
+                 {state(a), waits()})
 end).
 
 %% Each pair has the steps of `init', and the handlers that lead to a timer `tick'.
@@ -62,8 +63,7 @@ a_loop_neither_stops_nor_doubles(Config) -> on_node(Config, fun() ->
          ?awaitMatch([tick], awaited()),
          [{_, _, Due}] = waits(),
          [cycle() || _ <- [1, 2, 3]],
-         ?assertMatch({_, [{timer, tick, At}], 1} when abs(At - Due) < 10,
-                      {Init, waits(), format()})
+         ?assertMatch({_, [{timer, tick, At}]} when abs(At - Due) < 10, {Init, waits()})
      end || {Init, On} <- [{[Tick], #{}}, {[{keep, x, Tick}], #{}},
                            {[{send, go}], #{go => [Tick]}},
                            {[{then, {continue, go}}], #{go => [Tick]}},
@@ -86,14 +86,14 @@ a_canceled_timer_stays_canceled(Config) -> on_node(Config, fun() ->
     ?assertEqual([], awaited())
 end).
 
-some_timers_of_init_run_again(Config) -> on_node(Config, fun() ->
+%% `{poll, 2}' is of a kind that the earlier `init' has set too.
+only_new_timers_of_init_run(Config) -> on_node(Config, fun() ->
     Init = [{timer, 50, connect}, {timer, ?HOUR, {poll, 1}}],
     create([child(a, Init, #{})]),
-    [begin seen(a, connect), cycle() end || _ <- [1, 2]],
     seen(a, connect),
+    cycle(),
     deploy([child(a, Init ++ [{timer, ?HOUR, {poll, 2}}, {timer, ?HOUR + 1, added}], #{})]),
-    seen(a, connect),
-    ?assertEqual([{poll, 1}, {poll, 2}, added], awaited())
+    ?assertEqual({[{poll, 1}, added], [connect]}, {awaited(), state(a)})
 end).
 
 server_timeouts(Config) -> on_node(Config, fun() ->
@@ -128,7 +128,9 @@ the_timeout_of_init_ends(Config) -> on_node(Config, fun() ->
     lose(),
     ?assertEqual([still_saved], state(a)),
     create([child(a, [{then, 50}], #{})]),
-    [begin seen(a, timeout), cycle() end || _ <- [1, 2, 3]]
+    seen(a, timeout),
+    cycle(),
+    ?assertEqual({[], [timeout]}, {awaited(), state(a)})
 end).
 
 machine_timeouts(Config) -> on_node(Config, fun() ->
@@ -138,9 +140,8 @@ machine_timeouts(Config) -> on_node(Config, fun() ->
          [{timeout, {state_timeout, Message}, Due}] = waits(),
          timer:sleep(50),
          cycle(),
-         ?assertMatch({[{_, {_, Message}, At}], Format} when abs(At - Due) < 10,
-                      {waits(), format()})
-     end || {State, Message, Format} <- [{off, unused, 1}, {{on, ?HOUR}, dim, 2}]],
+         ?assertMatch([{_, {_, Message}, At}] when abs(At - Due) < 10, waits())
+     end || {State, Message} <- [{off, unused}, {{on, ?HOUR}, dim}]],
     ok = call(light, {{on, 400}, [{{timeout, z}, 100, z}, {{timeout, a}, 500, a}], [{250, info}]}),
     sleep(),
     timer:sleep(520),
@@ -207,10 +208,12 @@ a_tree_wakes(Config) -> on_node(Config, fun() ->
     ?assertEqual({{ok, []}, [ring, timeout]}, {quorate:timers(tree), state([])})
 end).
 
-sleep_after_leaves_a_waiting_tree_awake(Config) -> on_node(Config, fun() ->
-    Root = create([child(a)]),
-    ok = call(a, [{keep, x, {timer, 600, {do, ring, [{keep, x, {value, nil}}]}}}]),
+a_stored_plain_tree_stays_awake_for_a_timer(Config) -> on_node(Config, fun() ->
+    Root = ct_trees:create_plain([child(a)]),
+    ok = call(a, [{keep, x, {timer, 2000, {do, ring, [{keep, x, {value, nil}}]}}}]),
     ok = quorate:change_sandbox(tree, #{sleep_after => 100}),
+    ?assertMatch([#{reason := timers}], ct_trees:info(awake)),
+    timer:sleep(1000),
     ?assert(is_process_alive(Root)),
     seen(a, ring),
     ct_releases:await_status(tree, sleeping)
@@ -293,7 +296,6 @@ a_slow_init_has_no_successors(Config) -> on_node(Config, fun() ->
          create([child(a, Init, #{rest => Rest}), child(slow, [{sleep, 30}], #{})]),
          seen(a, connect),
          cycle(),
-         seen(a, connect),
          ?assertEqual([late], awaited())
      end || Init <- [[{timer, 0, connect} | Rest], [{deferred, 0, connect} | Rest],
                      [{deferred, 0, connect}, {then, {continue, rest}}]]]
@@ -307,17 +309,16 @@ a_slow_continue_has_no_successors(Config) -> on_node(Config, fun() ->
     seen(a, connect),
     persistent_term:erase(is_slow),
     cycle(),
-    seen(a, connect),
     ?assertEqual([late], awaited())
 end).
 
 work_waits_for_the_state(Config) -> on_node(Config, fun() ->
     Slow = child(slow, [{sleep, 30}], #{}),
     create([child(a, [{deferred, 0, poll}, {keep, x, {deferred, ?HOUR, late}}], #{}), Slow]),
-    ?assertEqual([0, 1, 2], [begin Count = seen(a, poll), cycle(), Count end || _ <- [1, 2, 3]]),
-    ?assertEqual({3, [late]}, {seen(a, poll), awaited()}),
+    ?assertEqual(0, seen(a, poll)),
+    cycle(),
     kill(whereis(a)),
-    ?assertEqual(4, seen(a, poll)),
+    ?assertEqual({[poll], [late]}, {state(a), awaited()}),
     ok = call(a, [{cancel, x}]),
     ?assertEqual([], awaited()),
     create([child(a, [{deferred, 0, poll}], #{poll => [{deferred, ?HOUR, poll}]}), Slow]),
@@ -353,17 +354,14 @@ an_idle_tree_is_not_written(Config) -> on_node(Config, fun() ->
     ?assertEqual(Before, quorate:recover_state(tree))
 end).
 
-%% As in 0.9.0. Such a state says nothing about timers, so afterwards those of `init' run.
+%% Each start runs the timers of `init', and no others.
 carry_state(Config) -> on_node(Config, fun() ->
-    create([child(a, [{timer, ?HOUR, tick}], #{})], #{tree => #{carry => state}}),
-    ?assertEqual({tracer, []}, erlang:trace_info(whereis(a), tracer)),
-    ?assertMatch({error, {not_carried, [#{reason := timer}, #{reason := pid}]}},
-                 saved(a, [{keep, 1, {timer, ?HOUR, x}}, {keep, 2, {value, self()}}])),
-    {ok, ok} = saved(a, [{keep, Key, {value, nil}} || Key <- [1, 2]]),
-    ?assertEqual({[], [], 1}, {waits(), hints(), format()}),
-    sleep(),
-    ok = quorate:change_sandbox(tree, #{tree => true}),
-    ?assertEqual({[], [tick]}, {state(a), awaited()})
+    ct_trees:create([child(a, [{timer, 50, connect}], #{})], #{tree => #{carry => state}}),
+    seen(a, connect),
+    {ok, ok} = saved(a, [{keep, x, {timer, ?HOUR, x}}, {keep, y, {value, self()}}]),
+    cycle(),
+    seen(a, connect),
+    ?assertEqual({[], self()}, {awaited(), call(a, {get, y})})
 end).
 
 %% The fixture was written once, by write_fixture/1, and must never change. Its member has long
@@ -371,10 +369,7 @@ end).
 format_2(Config) ->
     {ok, Bytes} = file:read_file(fixture()),
     on_node(Config, fun() ->
-        create(fixture_tree()),
-        sleep(),
-        {ok, #{epoch := Epoch}} = quorate:sandbox(tree),
-        {ok, _} = quorate_writer:write(tree, Epoch, binary_to_term(Bytes), #{seq => 100}),
+        ct_trees:create_stored(fixture_tree(), binary_to_term(Bytes)),
         ok = call(a, [{cancel, y}]),
         ?assertEqual({[{canceled, lobby, true}, soon, {down, ann}, {canceled, y, true}], [dim], []},
                      {state(a), state(light), awaited()})

@@ -14,17 +14,14 @@
 -define(WAIT, #{timeout => 60000}).
 -define(HOUR, 3600000).
 -define(WAKES, #{wake_for_timers => true}).
--define(DURABLE, #{durable => true}).
 %% With its default priority, an isolated tree would starve on a busy machine.
 -define(ISOLATED, #{priority => normal}).
--define(HAS_DATABASE(Group), (Group =:= takeovers orelse Group =:= durable_takeovers
-                              orelse Group =:= finished_takeovers)).
+-define(HAS_DATABASE(Group), (Group =:= takeovers orelse Group =:= finished_takeovers)).
 
 suite() -> [{timetrap, {seconds, 180}}].
 
 all() -> [{group, workers}, {group, restores}, {group, holds}, {group, takeovers},
-          {group, durable}, {group, hints}, {group, durable_takeovers},
-          {group, finished_takeovers}].
+          {group, work}, {group, hints}, {group, finished_takeovers}].
 
 groups() ->
     [{workers, [], [moves_and_drains, an_evicted_tree_wakes, an_isolated_tree,
@@ -32,9 +29,8 @@ groups() ->
      {restores, [], [a_restored_sleeper_counts_its_time_once, backups]},
      {holds, [], [restores_hold_overdue_timers]},
      {takeovers, [], [a_takeover]},
-     {durable, [], [work_on_the_old_node, work_on_another_node, a_durable_tree, durable_backups]},
+     {work, [], [work_on_the_old_node, work_on_another_node, a_tree_with_work]},
      {hints, [], [hints_reach_health, a_table_is_no_database]},
-     {durable_takeovers, [], [a_durable_takeover]},
      {finished_takeovers, [], [a_takeover_of_a_finished_tree]}].
 
 init_per_group(Group, Given) when not ?HAS_DATABASE(Group) ->
@@ -71,7 +67,7 @@ hints_reach_health(Config) -> on_workers(Config, fun(_) ->
                                     <- map_get(notes, quorate:perform_health_check())] end,
     Hinted = fun(Isolation) ->
         create(ct_plant:server(root, #{since => erlang:monotonic_time(millisecond)}),
-               #{tree => ?DURABLE, isolation => Isolation}),
+               #{tree => true, isolation => Isolation}),
         ?awaitMatch([#{reason := monotonic_time, message := <<"ct_plant keeps", _/binary>>}],
                     ct_trees:info(advice)),
         ?awaitMatch([<<"ct_plant keeps a monotonic time", _/binary>>], Notes())
@@ -92,7 +88,7 @@ a_table_is_no_database(Config) -> on_workers(Config, fun([_, Second]) ->
     ok = quorate:cordon(Second),
     Reasons = fun(Spec) ->
         true = ets:insert(copies, {state, 0}),
-        create(Spec, #{tree => ?DURABLE}),
+        create(Spec, #{tree => true}),
         ok = call([], fun(_) -> true = ets:insert(copies, {state, 1}), 1 end),
         ct_trees:cycle(),
         [Reason || #{reason := Reason} <- ct_trees:info(advice)]
@@ -124,11 +120,8 @@ an_isolated_tree(Config) -> on_workers(Config, fun(_) ->
     ?assertMatch({error, {not_carried, [#{reason := pid}]}},
                  saved(a, [{keep, x, {value, self()}}])),
     {ok, ok} = saved(a, [{keep, x, {value, nil}}, {timer, 2000, ring}, {timer, ?HOUR, b, x}]),
-    ?assertMatch([#{reason := timer_for_other}], ct_trees:info(hints)),
-    ?awaitMatch([_], ct_trees:aside()),
-    ?awaitMatch([tree_states_set_aside],
-                [Name || #{name := tree_states_set_aside = Name}
-                             <- map_get(notes, quorate:perform_health_check())])
+    ?assertMatch([#{reason := timer_for_other}], ct_trees:losses()),
+    ?awaitMatch([_], begin catch ct_trees:save(), ct_poller:findings() end)
 end).
 
 %% One after the other: over the running tree, after its deletion, and into a new cluster. Nothing
@@ -181,11 +174,11 @@ a_restored_sleeper_counts_its_time_once(Config) ->
     ?assertMatch(Late when Late < 50,
                  on(First, fun() -> [] = state(a), due() end) - Restored - ?HOUR).
 
-a_durable_tree(Config) -> on_workers(Config, fun([First, Second]) ->
+a_tree_with_work(Config) -> on_workers(Config, fun([First, Second]) ->
     [begin
          Start = {apply, quorate_tree, after_start, [started]},
          create(child(a, [Start], #{}),
-                #{tree => ?DURABLE, isolation => Isolation, checkpoint => #{}}),
+                #{tree => true, isolation => Isolation, checkpoint => #{}}),
          ok = call([], [{keep, tick, {apply, timer, send_interval, [?HOUR, tick]}},
                         {keep, gone, {monitor, nobody}}]),
          ?awaitMatch([_, {down, gone}], state([])),
@@ -212,7 +205,7 @@ end).
 work_on_the_old_node(Config) ->
     [ok = ct_elixir:load([{node, Worker}]) || Worker <- ?config(workers, Config)],
     on_workers(Config, fun([Here, Other]) ->
-        create(child(a), #{tree => ?DURABLE}),
+        create(child(a), #{tree => true}),
         {ok, _} = quorate:move_sandbox(tree, Here, ?WAIT),
         ok = call([], [{keep, task, {apply, 'Elixir.Task.Supervisor', async_nolink,
                                      [tasks, timer, sleep, [?HOUR]]}}]),
@@ -226,7 +219,7 @@ work_on_the_old_node(Config) ->
 work_on_another_node(Config) ->
     [ok = ct_elixir:load([{node, Worker}]) || Worker <- ?config(workers, Config)],
     on_workers(Config, fun([Here, Other]) ->
-        create(child(a), #{tree => ?DURABLE}),
+        create(child(a), #{tree => true}),
         {ok, _} = quorate:move_sandbox(tree, Here, ?WAIT),
         ok = call([], [{keep, task, {apply, 'Elixir.Task.Supervisor', async_nolink,
                                      [{tasks, Other}, timer, sleep, [?HOUR]]}}]),
@@ -249,15 +242,12 @@ sweep_after(Wrapper) ->
     ok = quorate_tree_collector:catch_up(),
     quorate_tree_collector ! sweep.
 
-backups(Config) -> backups(true, 0, Config).
-
-durable_backups(Config) -> backups(?DURABLE, 40, Config).
-
 %% The room stops when its member has left, and that member's node keeps running.
-backups(Tree, Guests, Config) ->
+backups(Config) ->
+    Guests = 40,
     [#{node := Origin} = First | _] = ?config(workers, Config),
     Due = on(First, fun() ->
-        create(child(room, [], #{{down, ann} => [{then, stop}]}), #{tree => Tree}),
+        create(child(room, [], #{{down, ann} => [{then, stop}]}), #{}),
         ok = call([], [{monitor, ct_waits:member()} || _ <- lists:seq(1, Guests)]),
         register(ann, ct_waits:member()),
         {ok, ok} = saved([], [{keep, ann, {monitor, whereis(ann)}}, {send, post},
@@ -289,16 +279,12 @@ backups(Tree, Guests, Config) ->
      end || {Name, Settings, Flags} <- [{"other", [], ["--sandbox", "tree", "--yes"]},
                                         {"restored", ["--await-restore", "true"], ["--yes"]}]].
 
-a_takeover(Config) -> takeover(?WAKES, Config).
-
-a_durable_takeover(Config) -> takeover(?DURABLE, Config).
-
 %% The new cluster has only the database, and the member is on a node outside of both.
-takeover(Tree, Config) ->
+a_takeover(Config) ->
     First = ct_takeover:start(Config, []),
     Ann = on(ct_takeover:boot(Config), fun ct_waits:member/0),
     Due = on(First, fun() ->
-        create([child(a)], #{tree => Tree}),
+        create([child(a)], #{}),
         ok = call(a, [{keep, pid, {value, Ann}}, {timer, 6000, ring}, {timer, ?HOUR, close}]),
         At = due(),
         true = ct_trees:sleep(),
@@ -331,7 +317,7 @@ a_takeover_of_a_finished_tree(Config) ->
 %% Returns the sandbox's process, which is suspended so that it can't report the exit.
 finish(Isolation) ->
     Pid = create((ct_plant:server(root, 1))#{restart => transient},
-                 #{tree => ?DURABLE, isolation => Isolation}),
+                 #{tree => true, isolation => Isolation}),
     2 = call([], add),
     {ok, Sandbox, _} = erpc:call(node(Pid), quorate_node_table, sandbox, [<<"tree">>]),
     ok = sys:suspend(Sandbox),
@@ -340,7 +326,7 @@ finish(Isolation) ->
 
 assert_id_is_free() ->
     ct_releases:await_status(tree, not_found),
-    create((ct_plant:server(root, 0))#{restart => transient}, #{tree => ?DURABLE}),
+    create((ct_plant:server(root, 0))#{restart => transient}, #{tree => true}),
     ?assertEqual(1, call([], add)).
 
 due() -> element(3, lists:keyfind(close, 2, waits())).
