@@ -129,13 +129,10 @@ production_stays_idle(Config) ->
     Dir = filename:join(work(Config), "data"),
     Node = in_production(under_mix(boot(Config, "node"))),
     Log = log(Config, Node),
-    [begin
-         _ = ct_nodes:run_application(Node, [{data_dir, Dir} | Settings]),
-         ?assertEqual({error, not_distributed}, call(Node, 1, {add, a})),
-         ok = quorate_ct:call(Node, application, stop, [quorate])
-     end || Settings <- [[{postgres_failover, true}], [{postgres_failover, <<"True\n">>}],
-                         [{postgres_failover, nil}, {settings, [{postgres_failover, true}]}]]],
-    await_line(Log, "warning: .*postgres_failover.*has no name; run a release"),
+    _ = ct_nodes:run_application(Node, [{data_dir, Dir}]),
+    ?assertEqual({error, not_distributed}, call(Node, 1, {add, a})),
+    ok = quorate_ct:call(Node, application, stop, [quorate]),
+    await_line(Log, "warning: .*MIX_ENV=prod.*has no name; run a release.*set member to local"),
     %% With a name, but from a build without the program.
     Lib = filename:join(work(Config), "quorate"),
     ok = filelib:ensure_path(filename:join(Lib, "priv")),
@@ -146,16 +143,18 @@ production_stays_idle(Config) ->
         code:replace_path(quorate, filename:join(Lib, "ebin"))
     end),
     ?assertEqual({error, not_distributed}, call(ct_nodes:run_application(Node, []), 1, items)),
-    await_line(Log, "warning: .*postgres_failover.*could not make the member's program"),
-    ?assertNot(filelib:is_dir(Dir)).
+    await_line(Log, "warning: .*MIX_ENV=prod.*could not make the member's program"),
+    ?assertNot(filelib:is_dir(Dir)),
+    ok = quorate_ct:call(Node, application, stop, [quorate]),
+    ?assertEqual({ok, 1}, call(ct_nodes:run_application(Node, [{member, local}]), 1, {add, a})).
 
 production_keeps_local_states(Config) ->
-    Node = ct_nodes:run_application(under_mix(boot(Config, "node")), [{postgres_failover, true}]),
+    Node = ct_nodes:run_application(under_mix(boot(Config, "node")), []),
     {ok, 1} = call(Node, 1, {add, a}),
     ok = quorate_ct:call(Node, application, stop, [quorate]),
     Log = log(Config, Node),
     ?assertEqual({ok, [a]}, call(ct_nodes:run_application(in_production(Node), []), 1, items)),
-    await_line(Log, "warning: .*local mode in production.*not in PostgreSQL").
+    await_line(Log, "warning: .*local mode in production.*No other instance sees them").
 
 a_data_home_without_a_home(Config) ->
     Erl = ["env -u HOME XDG_DATA_HOME=", work(Config), " erl -noshell -pa ",
