@@ -318,7 +318,8 @@ progress(Now, Item) ->
         Status -> (maps:with([since, failures, reason], Item))#{status => Status}
     end.
 
-rows(Id, {job, Name}, #{number := Number, call := Call, attempts := Attempts} = Job, Decode) ->
+rows(Id, {job, _} = Key, #{number := Number, call := Call, attempts := Attempts} = Job, Decode) ->
+    Name = quorate_outbox:job_name({Key, Job}),
     Row = #{kind => job, name => Decode(Name), id => quorate_outbox:job_id(Id, Job),
             call => Decode(Call), attempts => Attempts},
     case Job of

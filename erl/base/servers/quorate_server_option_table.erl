@@ -29,7 +29,7 @@ rows(server) ->
          expected => "a positive number of milliseconds, or :infinity",
          meaning => "[deletes](timers.md#deleting-idle-servers) a server that got no call, cast or "
              "message for this long"}},
-     {delete_waits_for, #{type => {one_of, [jobs, nothing]}, shown => "waits and results",
+     {delete_waits_for, #{type => {one_of, [jobs, nothing]}, implied => jobs,
          expected => ":jobs or :nothing",
          meaning => "what [postpones](timers.md#deleting-idle-servers) `delete_after`: all "
              "`:jobs`, or `:nothing`"}},
@@ -151,11 +151,10 @@ rows(job) ->
          expected => ":keep or :handle_async",
          meaning => "with `:keep`, the job [stays as failed](jobs.md#keeping-failed-jobs) after "
              "its last attempt, and `handle_async/3` doesn't run"}},
-     {if_exists, #{type => {one_of, [replace, keep, error]}, implied => replace,
+     {if_exists, #{type => {one_of, [replace, keep, error]}, shown => "refuse a call, else wait",
          expected => ":replace, :keep or :error",
-         meaning => "with `:keep`, an [unfinished job with this name](jobs.md#periodic-jobs) "
-             "stays, and the new job is dropped. `:error` also [refuses the "
-             "call](jobs.md#several-jobs-and-canceling)"}}];
+         meaning => "if [a job has this name](jobs.md#jobs-with-the-same-name): `:replace` cancels "
+             "that job, `:keep` drops the new one, and `:error` also refuses a call"}}];
 rows(other) ->
     [{timeout, #{type => {or_infinity, positive}, implied => 5000,
          meaning => "how long `subscribe/2` waits for the first view"}},

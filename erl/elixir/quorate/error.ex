@@ -122,8 +122,8 @@ defmodule Quorate.Error do
     do: "the new state can't be saved; in save/1 #{explain(exception)}"
 
   defp explain({:not_saved, {:job_exists, name}}) do
-    "the job #{inspect(name)} is unfinished, and the new one has if_exists: :error; if it has " <>
-      "failed, call retry_jobs/2, fail_jobs/2 or discard_jobs/2"
+    "the job #{inspect(name)} is unfinished; give the new one another name, or if_exists: " <>
+      ":replace to cancel it. If it has failed, call retry_jobs/2, fail_jobs/2 or discard_jobs/2"
   end
 
   defp explain({:not_saved, :code_changed}),

@@ -172,7 +172,7 @@ resume(Meta, #server{module = Module, code = Code, data = #data{state = {_, Stat
     Context = #{key => Key, id => Id, epoch => Epoch},
     Resume = fun() ->
         Checked = quorate_server_callback:result(Module, resume, Module:resume(State, Context)),
-        quorate_server_outbox:prepare(Module, Checked)
+        quorate_server_jobs:keep_existing(quorate_server_outbox:prepare(Module, Checked))
     end,
     {Result, Server} = case erlang:function_exported(Module, resume, 2) of
                            true -> quorate_server_actions:run(resume, Meta, Resume, Before);

@@ -15,12 +15,13 @@
 %%              from an overdue timer of that state (quorate_server_overdue)
 %% '''
 %%
-%% A job begins as `running', or with a limit as `queued'. In any state it can be cancelled,
-%% replaced or discarded. `number' tells it from an earlier job with the same name. `attempts'
-%% counts toward `max', and `runs' counts all starts.
+%% A job begins as `running', with a limit as `queued', or behind a job of its name as `scheduled'
+%% (quorate_server_namesakes). In any state it can be cancelled, replaced or discarded. `number'
+%% tells it from an earlier job with the same name. `attempts' counts toward `max', and `runs'
+%% counts all starts.
 -module(quorate_server_job_states).
 
--export([new/3, new_held/3, replacing/2, state/1, move/3, check/3, runs/1, has_any/2]).
+-export([new/3, new_unstarted/4, replacing/2, state/1, move/3, check/3, runs/1, has_any/2]).
 
 -type state() :: scheduled | queued | running | awaiting | finished | failed | held.
 -type move() :: queue | count | withdraw | cut | crash | retry | {keep, Reason :: term()}
@@ -82,9 +83,10 @@ new(Now, Call, #{limit := _} = Fields) ->
 new(Now, Call, Fields) ->
     quorate_outbox:item(Now, Fields#{at => running, attempts => 1, call => Call}).
 
--spec new_held(Now :: integer(), Call :: binary(), Fields :: map()) -> quorate_outbox:item().
-new_held(Now, Call, Fields) ->
-    quorate_outbox:item(Now, Fields#{at => held, attempts => 0, runs => 0, call => Call}).
+-spec new_unstarted(At :: integer() | held, Now :: integer(), Call :: binary(), Fields :: map()) ->
+          quorate_outbox:item().
+new_unstarted(At, Now, Call, Fields) ->
+    quorate_outbox:item(Now, Fields#{at => At, attempts => 0, runs => 0, call => Call}).
 
 %% @doc A new job that replaces a queued job of the same limit keeps its place in the queue.
 -spec replacing(Earlier :: quorate_outbox:item() | none, quorate_outbox:item()) ->

@@ -12,7 +12,8 @@
 -include("../quorate_server_process.hrl").
 -include("quorate_server_run.hrl").
 
--export([add/3, cancel/2, count_attempt/2, start/3, done/3, time_out/2, time_out_due/1]).
+-export([add/3, keep_existing/1, cancel/2, count_attempt/2, start/3, done/3]).
+-export([time_out/2, time_out_due/1]).
 -export([interrupt/2, review/2, stop/1, exists/2, must_wait/2, is_working/1, report_hung/1]).
 
 -export_type([job/0]).
@@ -33,29 +34,57 @@
 %% @doc Carries out the action `job'.
 -spec add({job, term(), Call :: binary(), quorate_server_job_options:fields()},
           quorate_server_callback:context(), #server{}) -> #server{}.
-add({job, Name, Call, #{if_exists := IfExists} = Fields}, Meta, Server) ->
-    case IfExists =/= replace andalso exists(Name, Server) of
-        true ->
-            ok = tell_story(dropped, Name, Server),
+add({job, Name, Call, Given}, Meta, Server) ->
+    Fields = maps:remove(if_exists, Given),
+    case {exists(Name, Server), maps:get(if_exists, Given, wait)} of
+        {true, wait} ->
+            add_behind(Name, Call, Fields, Meta, Server);
+        {true, IfExists} when IfExists =/= replace ->
             ok = quorate_server_failures:log_refused(IfExists, Name, find(key(Name), Server),
                                                      Server#server.id),
-            count_dropped(Name, Meta, Server);
-        false ->
-            add({job, Name, Call, maps:remove(if_exists, Fields)}, Meta, Server)
-    end;
-add({job, Name, Call, Given}, Meta, #server{id = Id} = Before) ->
+            drop(Name, Meta, Server);
+        _ ->
+            add_first(Name, Call, Fields, Meta, Server)
+    end.
+
+%% A call never gets here, since quorate_server_outbox:admit/4 has refused it.
+add_behind(Name, Call, Given, Meta, Server) ->
+    {job, Encoded} = key(Name),
+    Origin = case Meta of
+                 #{timer := Timer, is_periodic := true} -> {timer, Timer};
+                 #{} -> none
+             end,
+    Now = quorate_server_table:now(),
+    Job = quorate_server_job_states:new_unstarted(
+            case Meta of #{holds_work := true} -> held; #{} -> Now end, Now, Call,
+            quorate_server_failures:with_default(Given, Server)),
+    Add = fun(Earlier) ->
+        {Number, Outbox} = quorate_outbox:number(Earlier),
+        quorate_server_namesakes:add({Encoded, Origin}, with_number(Number, Job), Now, Outbox)
+    end,
+    case quorate_server_namesakes:has_firing(Encoded, Origin, quorate_server_outbox:get(Server)) of
+        true -> drop(Name, Meta, Server);
+        false -> quorate_server_batch:keep_state(change(Add, Server))
+    end.
+
+drop(Name, Meta, Server) ->
+    ok = tell_story(dropped, Name, Server),
+    count_dropped(Name, Meta, Server).
+
+%% Replaces all jobs of that name.
+add_first(Name, Call, Given, Meta, #server{id = Id} = Before) ->
     Key = key(Name),
-    ok = quorate_server_failures:log_dropped([{Key, find(Key, Before)}],
-                                             "a new job has the same name", Id),
+    Replaced = namesakes(Name, Before),
+    ok = quorate_server_failures:log_dropped(Replaced, "a new job has the same name", Id),
     ok = tell_story(replaced, Name, Before),
-    ok = count_lost(find(Key, Before), Before),
+    lists:foreach(fun({_, Item}) -> count_lost(Item, Before) end, Replaced),
     Fields = quorate_server_failures:with_default(Given, Before),
     Job = new(Call, count_replaced(Name, Meta, Fields, Before), Meta),
     Noted = quorate_server_doubt:note_canceled(Name, Before),
     Server = change(fun(Earlier) ->
         {Next, Outbox} = quorate_outbox:number(Earlier),
         Item = quorate_server_job_states:replacing(quorate_outbox:find(Key, Outbox), Job),
-        quorate_outbox:put(Key, with_number(Next, Item), Outbox)
+        quorate_outbox:put(Key, with_number(Next, Item), remove(Replaced, Outbox))
     end, quorate_server_batch:effect({cancel_task, Name}, Meta, Noted)),
     #{number := Number} = find(Key, Server),
     Start = {job, {Key, Number}},
@@ -70,28 +99,36 @@ add({job, Name, Call, Given}, Meta, #server{id = Id} = Before) ->
         running -> quorate_server_batch:effect(Start, Meta, Server)
     end.
 
-%% @doc Removes the job with this name. The caller ends its task.
+%% @doc For the result of resume/2, which runs at each load and so returns its jobs again.
+-spec keep_existing(quorate_server_callback:result()) -> quorate_server_callback:result().
+keep_existing({Reply, Next, Actions}) ->
+    Keep = fun({job, Name, Call, Fields}) ->
+                   {job, Name, Call, maps:merge(#{if_exists => keep}, Fields)};
+              (Action) ->
+                   Action
+           end,
+    {Reply, Next, lists:map(Keep, Actions)}.
+
+%% @doc Removes the jobs with this name. The caller ends their task.
 -spec cancel(Name :: term(), #server{}) -> #server{}.
 cancel(Name, #server{id = Id} = Server) ->
-    case exists(Name, Server) of
-        true ->
-            Key = key(Name),
-            ok = quorate_server_failures:log_dropped([{Key, find(Key, Server)}],
-                                                     "a callback has cancelled them", Id),
+    case namesakes(Name, Server) of
+        [] ->
+            Server;
+        Jobs ->
+            ok = quorate_server_failures:log_dropped(Jobs, "a callback has cancelled them", Id),
             ok = tell_story(canceled, Name, Server),
-            change(fun(Outbox) -> quorate_outbox:remove(Key, Outbox) end,
-                   quorate_server_doubt:note_canceled(Name, Server));
-        false ->
-            Server
+            change(fun(Outbox) -> remove(Jobs, Outbox) end,
+                   quorate_server_doubt:note_canceled(Name, Server))
     end.
 
 -spec exists(Name :: term(), #server{}) -> boolean().
 exists(Name, Server) -> has_job(Name, quorate_server_outbox:get(Server)).
 
-%% @doc Returns whether a task or a job is running, or a result is only in memory.
+%% @doc Returns whether a job is running, a task is unfinished, or a result is only in memory.
 -spec is_working(#server{}) -> boolean().
 is_working(#server{unstored = Unstored}) when map_size(Unstored) > 0 -> true;
-is_working(Server) -> quorate_server_tasks:count(Server) > 0.
+is_working(Server) -> not quorate_server_tasks:is_empty(Server).
 
 %% @doc Reports the attempts that have run for an hour without a step. Returns the monotonic time
 %% at which to call it again.
@@ -187,9 +224,13 @@ time_out_due(Server) ->
 
 %% @doc Moves results from memory into the outbox, as far as they fit by now (see store/3). Fails
 %% the attempts that were counted and have neither a run nor such a result, as after a crash. Ends
-%% the waits whose time is over.
+%% the waits whose time is over, and lets jobs follow their namesakes.
 -spec review(Now :: integer(), #server{}) -> #server{}.
 review(Now, Before) ->
+    quorate_server_outbox:note(fun(Outbox) -> quorate_server_namesakes:advance(Now, Outbox) end,
+                               review_runs(Now, Before)).
+
+review_runs(Now, Before) ->
     Items = quorate_outbox:items(quorate_server_outbox:get(Before)),
     Server = store_results(lists:sum([byte_size(Bytes) || {_, #{result := Bytes}} <- Items]),
                            quorate_server_waits:expire(Now, Items, Before)),
@@ -215,8 +256,13 @@ stop(Before) ->
 
 key(Name) -> {job, quorate_untrusted:key(Name)}.
 
+namesakes(Name, Server) ->
+    quorate_server_namesakes:all(quorate_untrusted:key(Name), quorate_server_outbox:get(Server)).
+
+remove(Jobs, Outbox) -> lists:foldl(fun quorate_outbox:remove/2, Outbox, [Key || {Key, _} <- Jobs]).
+
 new(Call, Fields, #{holds_work := true}) ->
-    quorate_server_job_states:new_held(quorate_server_table:now(), Call, Fields);
+    quorate_server_job_states:new_unstarted(held, quorate_server_table:now(), Call, Fields);
 new(Call, Fields, _) ->
     quorate_server_job_states:new(quorate_server_table:now(), Call, Fields).
 
@@ -239,7 +285,7 @@ count_replaced(Name, #{timer := Timer}, Fields, #server{id = Id} = Server) ->
             Fields; % it has had its time
         Earlier ->
             Count = maps:get(replaced, Earlier, 0) + 1,
-            ok = quorate_server_health:timer_replaced(Timer, {job, Name}, Count, Fields, Id),
+            ok = quorate_server_health:timer_replaced(Timer, {job, Name}, Count, Id),
             Fields#{replaced => Count}
     end;
 count_replaced(_, _, Fields, _) ->
@@ -249,8 +295,8 @@ count_replaced(_, _, Fields, _) ->
 count_lost(#{at := failed}, Server) -> quorate_server_outcomes:count({job, failed, 1}, Server);
 count_lost(_, _) -> ok.
 
-%% Dropping a firing is the purpose of `if_exists'. But an attempt without a timeout that makes no
-%% progress may never end, and neither would the drops.
+%% It is normal that a firing is dropped. But an attempt without a timeout that makes no progress
+%% may never end, and neither would the drops.
 count_dropped(Name, #{timer := _}, Before) ->
     case {quorate_server_tasks:find_named(Name, Before), find(key(Name), Before)} of
         {#run{progress_at = At, dropped = Earlier} = Run, #{} = Item}

@@ -10,7 +10,7 @@
 
 -export([new/0, async/4, start/4, take/2, died/3, cancel/2, cancel_all/2, close_saved/1]).
 -export([publish/1, find/2, update/2, jobs/1, count/1, exists/2, is_to_cancel/2, has_test_ended/0]).
--export([find_named/2, deadlines/1]).
+-export([find_named/2, deadlines/1, start_deferred/1, cancel_deferred/2, is_empty/1]).
 
 -export_type([tasks/0]).
 
@@ -18,6 +18,8 @@
                 names = #{} :: #{Name :: term() => pid()},
                 order = gb_trees:empty() :: gb_trees:tree(pos_integer(), Name :: term()),
                 job_count = 0 :: non_neg_integer(),
+                %% The tasks that wait for a job of their name.
+                deferred = #{} :: #{Name :: term() => {fun(), quorate_server_callback:context()}},
                 %% The runs whose task has ended, and whose kept events are still needed.
                 ended = #{} :: #{Name :: term() => #run{}}}).
 
@@ -26,18 +28,40 @@
 -spec new() -> tasks().
 new() -> #tasks{}.
 
-%% @doc Carries out the action `async'.
+%% @doc Carries out the action `async'. The task waits while a job has its name.
 -spec async(Name :: term(), fun(() -> term()), quorate_server_callback:context(), #server{}) ->
           #server{}.
-async(Name, Fun, Meta, #server{id = Id, epoch = Epoch} = Server) ->
+async(Name, Fun, Meta, #server{tasks = #tasks{deferred = Deferred} = Tasks} = Server) ->
+    case has_job(Name, Server) of
+        true -> Server#server{tasks = Tasks#tasks{deferred = Deferred#{Name => {Fun, Meta}}}};
+        false -> start_task(Name, Fun, Meta, cancel_deferred(Name, Server))
+    end.
+
+%% @doc Between two batches: starts the tasks whose namesakes have ended or given up.
+-spec start_deferred(#server{}) -> #server{}.
+start_deferred(#server{tasks = #tasks{deferred = None}} = Server) when map_size(None) =:= 0 ->
+    Server;
+start_deferred(#server{tasks = #tasks{deferred = Deferred}} = Server) ->
+    maps:fold(fun(Name, {Fun, Meta}, S) -> async(Name, Fun, Meta, S) end, Server, Deferred).
+
+-spec cancel_deferred(Name :: term(), #server{}) -> #server{}.
+cancel_deferred(Name, #server{tasks = #tasks{deferred = Deferred} = Tasks} = Server) ->
+    Server#server{tasks = Tasks#tasks{deferred = maps:remove(Name, Deferred)}}.
+
+has_job(Name, Server) ->
+    case quorate_server_outbox:find({job, quorate_untrusted:key(Name)}, Server) of
+        #{at := At} -> At =/= failed;
+        none -> false
+    end.
+
+start_task(Name, Fun, Meta, #server{id = Id, epoch = Epoch} = Server) ->
     Count = count_replaced(Name, Meta, Server),
     Started = start((quorate_server_run:new(Id, Epoch, Name))#run{replaced = Count},
                     fun() -> quorate_server_telemetry:task(task, #{name => Name}, Fun) end,
                     maps:remove(timer, Meta), Server),
     case Count of
         0 -> ok;
-        _ -> quorate_server_health:timer_replaced(map_get(timer, Meta), {task, Name}, Count,
-                                                  Server#server.options, Id)
+        _ -> quorate_server_health:timer_replaced(map_get(timer, Meta), {task, Name}, Count, Id)
     end,
     Started.
 
@@ -96,12 +120,15 @@ cancel(Name, #server{tasks = Tasks} = Server) ->
 
 %% @doc Cancels and logs the tasks that are left, because the server does what `Why' says.
 -spec cancel_all(Why :: string(), #server{}) -> #server{}.
-cancel_all(_, #server{tasks = #tasks{runs = Runs}} = Server) when map_size(Runs) =:= 0 ->
+cancel_all(_, #server{tasks = #tasks{runs = Runs, deferred = Deferred}} = Server)
+  when map_size(Runs) + map_size(Deferred) =:= 0 ->
     Server;
-cancel_all(Why, #server{id = Id, tasks = #tasks{names = Names} = Tasks} = Server) ->
+cancel_all(Why, #server{id = Id, tasks = #tasks{names = Names} = Before} = Server) ->
+    Tasks = Before#tasks{deferred = #{}},
     {Plain, Jobs} = lists:partition(fun(Name) -> jobs_in(find(map_get(Name, Names), Server)) =:= 0
                                     end, gb_trees:values(Tasks#tasks.order)),
-    ok = log_cancelled("tasks ~0tP; use a job for work that must happen", Plain, Why, Id),
+    ok = log_cancelled("tasks ~0tP; use a job for work that must happen",
+                       Plain ++ maps:keys(Before#tasks.deferred), Why, Id),
     ok = log_cancelled("jobs ~0tP", Jobs, Why, Id),
     publish(Server#server{tasks = lists:foldl(fun kill_named/2, Tasks, maps:keys(Names))}).
 
@@ -148,6 +175,10 @@ deadlines(#server{tasks = #tasks{runs = Runs}}) ->
 
 -spec count(#server{}) -> non_neg_integer().
 count(#server{tasks = #tasks{runs = Runs}}) -> map_size(Runs).
+
+-spec is_empty(#server{}) -> boolean().
+is_empty(#server{tasks = #tasks{runs = Runs, deferred = Deferred}}) ->
+    map_size(Runs) + map_size(Deferred) =:= 0.
 
 -spec exists(Name :: term(), #server{}) -> boolean().
 exists(Name, #server{tasks = #tasks{names = Names}}) -> is_map_key(Name, Names).
@@ -216,15 +247,16 @@ kill_named(Name, #tasks{names = Names} = Tasks) when is_map_key(Name, Names) ->
 kill_named(_, Tasks) ->
     Tasks.
 
-forget(Pid, #tasks{runs = Runs, names = Names, order = Order, job_count = Jobs, ended = Ended}) ->
+forget(Pid, #tasks{runs = Runs, names = Names, order = Order, ended = Ended} = Tasks) ->
     {#run{name = Name, number = Number} = Run, Others} = maps:take(Pid, Runs),
     ok = quorate_server_health:task_ended(Name, Run#run.replaced, Run#run.id),
-    #tasks{runs = Others, names = maps:remove(Name, Names), order = gb_trees:delete(Number, Order),
-           job_count = Jobs - jobs_in(Run),
-           ended = case quorate_server_run:task_ended(Run) of
-                       closed -> Ended;
-                       has_events -> Ended#{Name => Run}
-                   end}.
+    Tasks#tasks{runs = Others, names = maps:remove(Name, Names),
+                order = gb_trees:delete(Number, Order),
+                job_count = Tasks#tasks.job_count - jobs_in(Run),
+                ended = case quorate_server_run:task_ended(Run) of
+                            closed -> Ended;
+                            has_events -> Ended#{Name => Run}
+                        end}.
 
 close(Name, #tasks{ended = Ended} = Tasks) ->
     case maps:take(Name, Ended) of

@@ -65,7 +65,8 @@ target(Servers) ->
 
 -spec matches(query(), {quorate:id(), Decode :: fun((binary()) -> term())},
               {quorate_outbox:key(), quorate_outbox:item()}, Status :: atom()) -> boolean().
-matches(#{'after' := After} = Query, {Id, Decode}, {{job, Name}, Job}, Status) ->
+matches(#{'after' := After} = Query, {Id, Decode}, {_, Job} = Pair, Status) ->
+    Name = quorate_outbox:job_name(Pair),
     JobId = quorate_outbox:job_id(Id, Job),
     Age = quorate_server_table:now() - map_get(since, Job),
     Passes = fun({status, Wanted}) ->

@@ -201,8 +201,8 @@ state(_, _, _) ->
     [].
 
 jobs(#version{outbox = Outbox}) ->
-    maps:from_list([{{map_get(number, Job), Name}, Job}
-                    || {{job, Name}, Job} <- quorate_outbox:items(Outbox)]).
+    maps:from_list([{{map_get(number, Job), quorate_outbox:job_name(Pair)}, Job}
+                    || {{job, _}, Job} = Pair <- quorate_outbox:items(Outbox)]).
 
 %% A job is decoded by the rules of the version that has it, since only that may be isolated.
 job_events(Link, Before, After, #query{id = Id} = Query) ->

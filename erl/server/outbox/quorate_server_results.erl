@@ -100,8 +100,10 @@ carry_out(Result, Key, Item, Before) ->
 
 remove(Key, #{messages := [First | _]}, Outbox) ->
     quorate_server_sender:remove(Key, quorate_outbox:message_number(First), Outbox);
+%% The next job of that name takes its place at once, so that no newer job overtakes it.
 remove(Key, _, Outbox) ->
-    quorate_outbox:remove(Key, Outbox).
+    quorate_server_namesakes:advance(quorate_server_table:now(),
+                                     quorate_outbox:remove(Key, Outbox)).
 
 %% expect_failure/2 has already counted this failure and set the time of the next try, `at'. This
 %% stores the real reason, and shortens the pause if the error is temporary.

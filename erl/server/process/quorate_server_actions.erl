@@ -65,8 +65,7 @@ run(What, Meta, Fun, #server{batch = Batch, data = #data{store = Store}} = Befor
     end.
 
 %% @doc Adds the result of a callback to the batch. Timers, jobs, signals and messages are saved
-%% with the state; replies and the other actions wait for the write. A task replaces a job of the
-%% same name.
+%% with the state; replies and the other actions wait for the write.
 -spec carry_out(quorate_server_callback:result(), quorate_server_callback:context(), #server{}) ->
           #server{}.
 carry_out({_, {state, State}, []}, Meta, Server) when not is_map_key(trace, Meta) ->
@@ -87,8 +86,8 @@ carry_out({_, Next, Actions}, Meta, Server) ->
                    ({job, _, _, _} = Job, S) -> quorate_server_jobs:add(Job, Meta, S);
                    ({signal, _, _, _} = Signal, S) -> quorate_server_waits:signal(Signal, S);
                    ({send, _, _, _, _} = Send, S) -> quorate_server_sender:add(Send, Meta, S);
-                   (Task, S) when element(1, Task) =:= async; element(1, Task) =:= cancel_task ->
-                        effect(Task, Meta, quorate_server_jobs:cancel(element(2, Task), S));
+                   ({cancel_task, Name} = Cancel, S) ->
+                        effect(Cancel, Meta, quorate_server_jobs:cancel(Name, S));
                    (Effect, S) -> effect(Effect, Meta, S)
                 end, Changed, Actions).
 

@@ -33,7 +33,7 @@ run_effect({{async, Name, Fun}, Meta}, Server) ->
 run_effect({{job, Job}, Meta}, Server) ->
     quorate_server_jobs:start(Job, Meta, Server);
 run_effect({{cancel_task, Name}, _}, Server) ->
-    quorate_server_tasks:cancel(Name, Server);
+    quorate_server_tasks:cancel(Name, quorate_server_tasks:cancel_deferred(Name, Server));
 run_effect({sleep, _}, Server) ->
     quorate_server_lifetime:sleep(Server);
 run_effect({sleep_when_done, _}, Server) ->

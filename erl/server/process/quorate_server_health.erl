@@ -13,7 +13,7 @@
 
 -export([timer_failed/1, loaded/3, not_started/3, waits/2, outbox/3, outbox_refused/2]).
 -export([request_found/2, horizon/1]).
--export([outbox_full/3, timer_replaced/5, task_ended/3, jobs_hung/2, firings_dropped/2]).
+-export([outbox_full/3, timer_replaced/4, task_ended/3, jobs_hung/2, firings_dropped/2]).
 
 %% After this many failures in a row a timer or an item of the outbox is reported.
 -define(FAILURES_MIN, 3).
@@ -145,14 +145,14 @@ outbox_full(Outbox, {Unit, Used}, Id) ->
 
 %% @doc Notes that a timer has replaced unfinished work, for the `Count'th time in a row. `Options'
 %% are those of the job, or for a task those of the server.
--spec timer_replaced(Timer :: term(), {job | task, Name :: term()}, pos_integer(), Options :: map(),
+-spec timer_replaced(Timer :: term(), {job | task, Name :: term()}, pos_integer(),
                      quorate:id()) -> ok.
-timer_replaced(Timer, {Kind, Name} = Work, Count, Options, Id) ->
+timer_replaced(Timer, {Kind, Name} = Work, Count, Id) ->
     case Count of
         ?REPLACED_MIN ->
             logger:warning("quorate: the timer ~0tP of server ~ts has replaced the unfinished ~ts "
-                           "~0tP ~b times in a row, so that work may never finish; "
-                           ++ advice(Options),
+                           "~0tP ~b times in a row, so that work may never finish; use a job "
+                           "that has no if_exists, or a longer period",
                            [quorate_redact:term(Timer), 20, quorate_log:text(Id), Kind,
                             quorate_redact:term(Name), 20, Count]);
         _ ->
@@ -198,7 +198,7 @@ firings_dropped(Jobs, #server{id = Id, module = Module}) ->
                            "jobs ~0tP neither end nor save a step; if they hang, interrupt them, "
                            "and give them a timeout",
                            [quorate_log:text(Id), quorate_redact:term(Names), 30]),
-            tell(dropped, <<"a job hangs, and needs a timeout; if_exists drops its later runs">>,
+            tell(dropped, <<"a job hangs, and needs a timeout; its later runs are dropped">>,
                  Id)
     end.
 
@@ -232,12 +232,6 @@ short(Receiver) -> binary_part(Receiver, 0, min(byte_size(Receiver), ?RECEIVER_M
 
 ahead(Ms) when Ms > 0 -> <<(integer_to_binary(ceil(Ms / 60000)))/binary, " min ahead">>;
 ahead(_) -> undefined.
-
-%% With `if_exists', one failed job that is kept would end the schedule.
-advice(#{on_failure := keep}) ->
-    "use a longer period, or start a job only if job_info/1 finds none, or a failed one";
-advice(#{}) ->
-    "use a job with the option if_exists set to keep, or a longer period".
 
 log_full(Text, Id) ->
     Now = quorate_deadline:now_ms(),
@@ -294,6 +288,8 @@ problem(_, Key, #{at := held}) ->
     [{held, kind(Key)}];
 problem(_, _, #{at := failed}) ->
     []; % the members count these, by quorate_server_job_mark
+problem(_, _, #{name := _, call := _} = Job) when not is_map_key(result, Job) ->
+    []; % it waits for its namesake
 problem(_, project, #{obstacle := Text}) ->
     [{projection, Text}];
 problem(_, _, #{at := queued, obstacle := Text}) ->

@@ -35,14 +35,15 @@ save_names(#server{data = #data{store = Store}} = Server) ->
                 #server{}) -> #server{}.
 carry_out(Name, Timer, {Reply, Next, Actions} = Result, #server{timers_held = Cutoff} = Before) ->
     Server = quorate_server_timers:handled(Name, Timer, Before),
+    Meta = #{timer => Name, is_periodic => quorate_timers:interval(Timer) =/= once},
     case is_overdue(Name, Timer, Before) of
         true ->
             Others = maps:remove(quorate_untrusted:key(Name), names(Server)),
             quorate_server_actions:carry_out(
               {Reply, Next, [backdate(Action, Cutoff) || Action <- Actions]},
-              #{timer => Name, holds_work => true}, put_names(Others, Server));
+              Meta#{holds_work => true}, put_names(Others, Server));
         false ->
-            quorate_server_actions:carry_out(Result, #{timer => Name}, Server)
+            quorate_server_actions:carry_out(Result, Meta, Server)
     end.
 
 %% Internals

@@ -107,13 +107,14 @@ times(Now, All) ->
 due(Now, All) ->
     [Id || #known{address = #{id := Id}, first_timer = At} <- in_order(All), At =< Now].
 
-%% @doc Returns the work that has to finish. Held, failed and awaiting jobs need not.
+%% @doc Returns the work that has to finish. Held, failed and awaiting jobs need not, nor those
+%% behind them.
 -spec work(Now :: integer(), servers()) ->
           [{quorate:id(), quorate_outbox:key(), running | queued | waiting, quorate_outbox:item()}].
 work(Now, All) ->
     [{Id, Key, Status, Item}
      || #known{address = #{id := Id}, items = Items} <- in_order(All), {Key, Item} <- Items,
-        Status <- [quorate_outbox:status(Now, Item)],
+        not quorate_server_namesakes:is_behind(Item), Status <- [quorate_outbox:status(Now, Item)],
         lists:member(Status, [running, queued, waiting])].
 
 %% Internals
@@ -131,7 +132,8 @@ fate(Id, #known{pid = Pid, number = Number, address = Address} = Server) ->
 
 times_of(Timers, Items) ->
     [{quorate_timers:at(Timer), kind(Name, Timer)} || {Name, Timer} <- maps:to_list(Timers)]
-        ++ [{At, pause} || {_, #{at := At}} <- Items, is_integer(At)]
+        ++ [{At, pause} || {_, #{at := At} = Item} <- Items, is_integer(At),
+                           not quorate_server_namesakes:is_behind(Item)]
         ++ [{At, {wait, quorate_etf:decode(Name)}}
             || {_, #{at := awaiting, wait := #{name := Name, until := At}}} <- Items,
                is_integer(At)].

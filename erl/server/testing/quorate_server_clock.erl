@@ -84,7 +84,8 @@ stored_work(Id) ->
     case quorate_outbox_client:read(Id) of
         {ok, Work, Version} ->
             IsActive = fun(#{status := Status}) -> Status =:= running orelse Status =:= queued end,
-            case end_pauses(Id, [Item || #{status := waiting} = Item <- Work])
+            case end_pauses(Id, [Item || #{status := waiting} = Item <- Work,
+                                         not quorate_server_namesakes:is_behind(Item)])
                 orelse lists:any(IsActive, Work) of
                 true -> busy;
                 false -> Version

@@ -17,8 +17,10 @@ defmodule Quorate.EctoTest do
     use Quorate.Server, on_failure: :keep, history: true
     def init(_key), do: {:ok, 0}
 
-    def handle_call(:start, _from, count),
-      do: {:reply, :ok, count + 1, [{:job, :work, {__MODULE__, :run, []}, max_attempts: 2}]}
+    def handle_call(:start, _from, count) do
+      job = {:job, :work, {__MODULE__, :run, []}, max_attempts: 2, if_exists: :replace}
+      {:reply, :ok, count + 1, [job]}
+    end
 
     def handle_call(:count, _from, count), do: {:reply, count, count}
     def handle_call({:add, n}, _from, count), do: {:reply, :ok, count + n}

@@ -43,7 +43,7 @@ story_of_order() ->
 
 %% Listing the work would have the server save, and so might add a write.
 run_steps(Key, Count, Size) ->
-    ct_outbox:act(Key, [], [{job, steps, {?MODULE, steps, [Count, Size]}}]),
+    ct_outbox:act(Key, [], [{job, steps, {?MODULE, steps, [Count, Size]}, [{if_exists, replace}]}]),
     true = quorate_ct:await(ended, fun() ->
         quorate_outbox:items(map_get(outbox, ct_outbox:value(Key))) =:= []
     end).

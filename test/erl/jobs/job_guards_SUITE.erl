@@ -22,6 +22,9 @@ all() -> [{group, member}, {group, long}].
 
 groups() ->
     [{member, [], [a_taken_name_refuses_the_call, without_a_caller_the_job_is_dropped,
+                   a_call_replaces_no_job_unasked, jobs_wait_behind_their_namesake,
+                   a_failed_job_makes_way_and_stays, a_periodic_timer_has_one_waiting_job,
+                   a_task_waits_behind_a_job, cancelling_reaches_the_waiting_jobs,
                    a_hung_job_gets_a_note, a_paused_limit_starts_nothing,
                    a_pause_outlasts_other_changes, an_override_is_logged_once,
                    a_step_in_a_transaction_gets_a_note]},
@@ -79,6 +82,80 @@ without_a_caller_the_job_is_dropped(Config) -> on(Config, fun() ->
     await(items, 1, [{j, {ok, first}}])
 end).
 
+a_call_replaces_no_job_unasked(Config) -> on(Config, fun() ->
+    act(1, [], [job(j, [])]),
+    {Run, _} = next(j),
+    ?assertEqual(?EXISTS, call(1, {[lost], [job(j, [])]})),
+    ?assertEqual(?EXISTS, call(1, {[lost], [{async, j, fun erlang:node/0}]})),
+    ?assertEqual(?EXISTS, call(2, {[lost], [job(j, []), job(j, [])]})),
+    finish(Run, fun() -> first end),
+    await(items, 1, [{j, {ok, first}}])
+end).
+
+%% The first job waits for a signal, which comes in a message behind those of the other jobs.
+jobs_wait_behind_their_namesake(Config) -> on(Config, fun() ->
+    act(1, [], [{job, j, {quorate_server, await, [go]}}]),
+    act(2, [], [ct_outbox:send(1, {act, [returning(N)]}) || N <- [1, 2, 3]]),
+    await(work, 1, [{job, awaiting}, {job, waiting}, {job, waiting}, {job, waiting}]),
+    ?assertMatch({ok, #{jobs := [#{name := j}, #{name := j}, #{name := j}]}},
+                 quorate_server:jobs(ct_outbox:id(1), #{name => j, status => waiting})),
+    {ok, _} = quorate_server:release_work(ct_outbox:id(1), waiting),
+    ct_outbox:kill(1),
+    ct_outbox:sleep(1),
+    ok = quorate_server_clock:advance(3 * 24 * 60 * ?MINUTE),
+    ?assertEqual([], ct_outbox:items(1)),
+    act(2, [], [ct_outbox:send(1, {act, [{signal, j, go, now}]})]),
+    await(items, 1, [{j, {ok, {ok, now}}}, {j, {ok, 1}}, {j, {ok, 2}}, {j, {ok, 3}}])
+end).
+
+a_failed_job_makes_way_and_stays(Config) -> on(Config, fun() ->
+    act(1, [], [job(j, ?UNIQUE)]),
+    {First, #{id := Id}} = next(j),
+    cast(1, [job(j, [])]),
+    finish(First, fun() -> exit(bug) end),
+    {Second, _} = next(j),
+    ?awaitMatch({ok, #{changed := 1}}, quorate_server:retry_jobs(ct_outbox:id(1))),
+    await(work, 1, [{job, waiting}, {job, running}]),
+    finish(Second, fun() -> second end),
+    {Retried, #{id := Id}} = next(j),
+    finish(Retried, fun() -> first end),
+    await(items, 1, [{j, {ok, second}}, {j, {ok, first}}])
+end).
+
+a_periodic_timer_has_one_waiting_job(Config) -> on(Config, fun() ->
+    act(1, [], [{timer, {act, [job(j, [])]}, {every, ?MINUTE}, none}]),
+    ok = quorate_server_clock:advance(5 * ?MINUTE),
+    await(work, 1, [{job, running}, {job, waiting}]),
+    cast(1, [returning(cast)]),
+    [finish(element(1, next(j)), fun() -> N end) || N <- [1, 2]],
+    await(items, 1, [{j, {ok, 1}}, {j, {ok, 2}}, {j, {ok, cast}}])
+end).
+
+a_task_waits_behind_a_job(Config) -> on(Config, fun() ->
+    act(1, [], [job(j, [])]),
+    {Run, _} = next(j),
+    [cast(1, [{async, j, fun() -> Task end}]) || Task <- [replaced, task]],
+    finish(Run, fun() -> job end),
+    await(items, 1, [{j, {ok, job}}, {j, {ok, task}}])
+end).
+
+cancelling_reaches_the_waiting_jobs(Config) -> on(Config, fun() ->
+    Fill = fun() -> cast(1, [job(j, []), returning(lost), {async, j, fun() -> lost end}]) end,
+    Fill(),
+    act(1, [], [{cancel_task, j}]),
+    await(work, 1, []),
+    Fill(),
+    act(1, [], [erlang:append_element(returning(new), [{if_exists, replace}])]),
+    ok = quorate_server_clock:await_tasks(30000),
+    ?assertEqual({[{j, {ok, new}}], []}, {ct_outbox:items(1), ct_outbox:work(1)})
+end).
+
+returning(Value) -> {job, j, {erlang, hd, [[Value]]}}.
+
+cast(Key, Actions) ->
+    ok = quorate_server:cast({ct_outbox, Key}, {act, Actions}),
+    act(Key, [], []).
+
 %% Hanging
 
 a_hung_job_gets_a_note(Config) -> on(Config, fun() ->
@@ -117,7 +194,10 @@ an_isolated_server(Config) -> on(Config, fun() ->
     ok = quorate_server_clock:advance(61 * ?MINUTE),
     ?awaitMatch([_], notes(jobs_hung)),
     act(1, [], [{job, t, {?MODULE, step_in_transaction, []}, []}]),
-    ?awaitMatch([_], notes(steps_in_transactions))
+    ?awaitMatch([_], notes(steps_in_transactions)),
+    cast(1, [returning(behind)]),
+    {ok, #{jobs := [#{name := Name}]}} = quorate_server:jobs(ct_outbox:id(1), #{status => waiting}),
+    ?assertEqual({ok, j}, quorate:decode_isolated(Name))
 end).
 
 %% Transactions

@@ -347,7 +347,7 @@ cancelled_jobs(Config) -> on(Config, fun() ->
     act(2, [], [{cancel_task, 2}]),
     ok = quorate_server:delete({ct_outbox, 3}),
     {ok, 1} = quorate_server:discard_work({ct_outbox, 4}, queued),
-    act(1, [], [job(runs, [{limit, l}])]),
+    act(1, [], [job(runs, [{limit, l}, {if_exists, replace}])]),
     [{5, _, _}] = started(1),
     ct_outbox:kill(5),
     [{runs, _, #{attempt := 1}}] = started(1)

@@ -110,9 +110,9 @@ a_replaced_job_keeps_its_turn(Config) -> on(Config, fun() ->
     First = started(),
     [begin act(Key, [], [job(Key, [{limit, {l, Key}}])]), await_places(Key - 1) end
      || Key <- [2, 3]],
-    act(2, [], [job(2, [{limit, {l, 2}}])]),
+    act(2, [], [job(2, [{limit, {l, 2}}, {if_exists, replace}])]),
     ct_outbox:sleep(2),
-    act(2, [], [job(2, [{limit, {l, 2}}])]),
+    act(2, [], [job(2, [{limit, {l, 2}}, {if_exists, replace}])]),
     finish(First),
     [{2, _, _}] = started(1)
 end).

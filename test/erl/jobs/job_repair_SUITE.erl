@@ -395,13 +395,13 @@ handle_async(_, _, State) -> {noreply, State}.
 
 no_advice_ends_a_schedule(Config) -> on(Config, fun() ->
     Fire = fun(Key) ->
-        {ok, ok} = ct_outbox:call({?MODULE, Key}, [{timer, t, {in, 0}, [job(j, ?KEEP)]}]),
+        Job = job(j, [{if_exists, replace} | ?KEEP]),
+        {ok, ok} = ct_outbox:call({?MODULE, Key}, [{timer, t, {in, 0}, [Job]}]),
         element(1, next(j))
     end,
     Five = fun(Fun) -> fun() -> [Fun() || _ <- lists:seq(1, 5)] end end,
     ?assertEqual([], logged("has replaced", Five(fun() -> fail({?MODULE, 1}, Fire(1)) end))),
-    ?assertEqual([], logged("if_exists", Five(fun() -> Fire(2) end))),
-    ?assertMatch([_], logged("job_info/1", Five(fun() -> Fire(3) end)))
+    ?assertMatch([_], logged("has no if_exists", Five(fun() -> Fire(2) end)))
 end).
 
 a_deleted_job_is_no_task(Config) -> on(Config, fun() ->

@@ -80,6 +80,7 @@ a_result_too_large(Config) -> on(Config, fun() ->
 end).
 
 cancelled_jobs(Config) -> on(Config, fun() ->
+    Replacing = {job, j, {erlang, abs, [1]}, #{if_exists => replace}},
     Ids = [begin
                act(1, [], [job(j, 5)]),
                {Pid, #{id := Id}} = attempt(),
@@ -91,8 +92,9 @@ cancelled_jobs(Config) -> on(Config, fun() ->
                Id
            end || {End, Items} <-
                       [{fun() -> act(1, [a], [{cancel_task, j}]) end, [a]},
-                       {fun() -> act(1, [], [{job, j, {erlang, abs, [1]}}]) end, [a, {j, {ok, 1}}]},
+                       {fun() -> act(1, [], [Replacing]) end, [a, {j, {ok, 1}}]},
                        {fun() -> quorate_server:delete({ct_outbox, 1}, 30000) end, none},
-                       {fun() -> act(1, [], [{async, j, fun() -> 2 end}]) end, [{j, {ok, 2}}]}]],
+                       {fun() -> act(1, [], [{cancel_task, j}, {async, j, fun() -> 2 end}]) end,
+                        [{j, {ok, 2}}]}]],
     ?assertEqual(4, length(lists:usort(Ids)))
 end).

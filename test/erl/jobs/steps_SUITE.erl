@@ -61,7 +61,7 @@ a_saved_step_is_not_repeated(Config) -> on(Config, fun() ->
     snooze(Second),
     {Third, #{id := Id, attempt := 1, run := 3}} = next(j),
     ?assertEqual([one, two], [step(Third, Name, three) || Name <- [a, b]]),
-    act(1, [], [job(j, [])]),
+    act(1, [], [job(j, [{if_exists, replace}])]),
     {Other, #{run := 1}} = next(j),
     ?assertEqual(four, step(Other, a, four)),
     finish(Other, fun() -> done end),
@@ -130,7 +130,7 @@ a_run_takes_its_tasks_with_it(Config) -> on(Config, fun() ->
                         Server ! {'$outbox', {timeout, Run}}
             end,
             fun(_) -> ct_outbox:kill(1) end,
-            fun(_) -> act(1, [], [job(j, [])]) end,
+            fun(_) -> act(1, [], [job(j, [{if_exists, replace}])]) end,
             fun(_) -> act(1, [], [{cancel_task, j}, job(j, [])]) end],
     act(1, [], [job(j, [{max_attempts, 10} | ?QUICK])]),
     lists:foldl(fun(End, Run) ->
@@ -213,7 +213,7 @@ a_full_outbox(Config) -> on(Config, fun() ->
     {Run, _} = next(j),
     ?assertEqual([9 bsl 20, {raised, {step_too_large, b}}], [Save(Run, Name) || Name <- [a, b]]),
     %% The steps of a job that is replaced make space for the new job.
-    act(1, [], [{job, j, {erlang, byte_size, [<<0:(8 bsl 23)>>]}}]),
+    act(1, [], [{job, j, {erlang, byte_size, [<<0:(8 bsl 23)>>]}, [{if_exists, replace}]}]),
     await(items, 1, [{j, {ok, 8 bsl 20}}])
 end).
 
@@ -366,7 +366,7 @@ a_timer_replaces_work(Config) -> quorate_ct:on(?config(node, Config), fun() ->
          true = Await([<<(atom_to_binary(Kind))/binary, " in \"steps_SUITE/1\"">>]),
          Act([{cancel_task, j}]),
          true = Await([])
-     end || {Kind, Action} <- [{job, job(j, [])},
+     end || {Kind, Action} <- [{job, job(j, [{if_exists, replace}])},
                                {task, {async, j, fun() -> ct_job:run(Self, j) end}}]],
     ok = quorate_server:delete({?MODULE, 1})
 end).

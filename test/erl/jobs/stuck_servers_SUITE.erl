@@ -49,7 +49,9 @@ delete_after_waits_for_a_result(Config) -> on_node(#{delete_after => 1400}, Conf
     ?awaitMatch({error, not_found}, quorate_server:peek({?MODULE, "kept"}))
 end).
 
-delete_after_logs_unfinished_jobs(Config) -> on_node(#{delete_after => 300}, Config, fun() ->
+delete_after_logs_unfinished_jobs(Config) -> on_node(#{delete_after => 300,
+                                                       delete_waits_for => nothing},
+                                                     Config, fun() ->
     act("dropped", [job(#{limit => unknown})]),
     await_log("dropped.* with the unfinished jobs \\[j\\]"),
     ?awaitMatch({error, not_found}, quorate_server:peek({?MODULE, "dropped"}))

@@ -99,7 +99,8 @@ a_repair(Config) -> on(Config, fun() ->
 end).
 
 canceled_jobs(Config) -> on(Config, fun() ->
-    [act(5, [], [Action]) || Action <- [ct_job:job(j, []), ct_job:job(j, []), {cancel_task, j}]],
+    Job = ct_job:job(j, [{if_exists, replace}]),
+    [act(5, [], [Action]) || Action <- [Job, Job, {cancel_task, j}]],
     act(5, [], [{job, j, {erlang, exit, [no]}, [{max_attempts, 1}]}]),
     await(work, 5, []),
     ?assertEqual([state, job, run, {ended, canceled}, job, run, {ended, canceled}, job, run, error,
@@ -132,6 +133,7 @@ doubt_after_each_kind_of_end(Config) -> on(Config, fun() ->
         begin_step(Key, charge)
     end,
     Server = fun(Key) -> quorate_server_table:process(id(Key)) end,
+    Replacing = {job, 32, {erlang, abs, [1]}, [{if_exists, replace}]},
     [begin
          {Run, Step} = Begin(Key),
          End(Run),
@@ -139,7 +141,7 @@ doubt_after_each_kind_of_end(Config) -> on(Config, fun() ->
          ?awaitMatch(Expected, doubts(Key))
      end || {Key, Events, End} <-
                 [{31, [ended], fun(_) -> act(31, [], [{cancel_task, 31}]) end},
-                 {32, [ended], fun(_) -> act(32, [], [{job, 32, {erlang, abs, [1]}}]) end},
+                 {32, [ended], fun(_) -> act(32, [], [Replacing]) end},
                  {33, [error, ended], fun(Run) -> exit(Run, kill) end},
                  {34, [error, ended], fun(Run) -> Server(34) ! {'$outbox', {timeout, Run}} end},
                  {35, [paused], fun ct_job:snooze/1}]],

@@ -208,7 +208,7 @@ replaced_and_cancelled(Config) -> on(Config, fun() ->
     Job = job(j, [{await, [a]}, {await, [b, #{timeout => 0}]}]),
     act(1, [], [Job, {signal, j, b, old}]),
     #{id := Old} = reached(1, a),
-    act(1, [], [Job]),
+    act(1, [], [{cancel_task, j}, Job]),
     ?assertNotMatch(#{id := Old}, reached(1, a)),
     signal(1, j, a, new),
     await(items, 1, [{j, {ok, [{ok, new}, timeout]}}]),

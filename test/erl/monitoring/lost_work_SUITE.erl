@@ -82,7 +82,7 @@ expected_failures_are_silent(Config) ->
     end),
     ?awaitMatch([<<"3 of 7 jobs of the module ct_shop">>], given_up(Site, Node)),
     %% A kept job is lost once a new job replaces it.
-    {ok, ok} = on(Node, fun() -> act(a, [job(kept, forever, #{})]) end),
+    {ok, ok} = on(Node, fun() -> act(a, [job(kept, forever, #{if_exists => replace})]) end),
     ?awaitMatch([<<"4 of 8 jobs of the module ct_shop">>], given_up(Site, Node)),
     {ok, ok} = on(Node, fun() -> act(a, [{cancel_task, kept}]) end),
     ?assertMatch({error, "quorate: health_accepts has the unknown kind jobs for mail" ++ _},
@@ -114,7 +114,7 @@ a_hung_run_drops_its_successors(Config) ->
         ct_shop:start_clock(forever, #{})
     end),
     ?awaitMatch([_ | _], details(Site, Node, timers_failing)),
-    ?assertMatch([{_, <<"a job hangs, and needs a timeout; if_exists drops its later runs in "
+    ?assertMatch([{_, <<"a job hangs, and needs a timeout; its later runs are dropped in "
                         "\"ct_shop/forever\"">>}], details(Site, Node, timers_failing)),
     Accept = fun(Kinds) ->
         quorate_ct:call(Node, application, set_env, [quorate, health_accepts, #{ct_shop => Kinds}])

@@ -18,6 +18,7 @@ handle_cast({act, Actions}, Items) -> act = checked(act), {noreply, Items, Actio
 handle_cast({run, Fun}, Items) -> _ = Fun(), {noreply, Items};
 handle_cast(Item, Items) -> {noreply, Items ++ [checked(Item)]}.
 
+handle_timer({act, Actions}, _, Items) -> {noreply, Items, Actions};
 handle_timer(Name, _, Items) -> {noreply, Items ++ [checked(Name)]}.
 
 handle_async({act, Actions}, _, Items) -> {noreply, Items, Actions};

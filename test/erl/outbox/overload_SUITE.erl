@@ -58,7 +58,7 @@ what_does_not_grow(Config) -> on(Config, fun() ->
     act(1, [], [send(1, {act, [send(1, N)]}) || N <- lists:seq(1, 1000)]),
     await(items, 1, lists:seq(1, 1000)),
     %% The result of a job fills the outbox beyond the limit for calls.
-    Job = {job, j, {ct_outbox, gate, []}},
+    Job = {job, j, {ct_outbox, gate, []}, #{if_exists => replace}},
     act(2, [], [Job, {job, {act, [send(3, {run, fun ct_outbox:gate/0}) || _ <- lists:seq(1, 1200)]},
                       {erlang, abs, [1]}}]),
     await(work, 2, [{job, running} | lists:duplicate(1200, {message, running})]),

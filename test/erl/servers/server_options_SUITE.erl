@@ -247,7 +247,7 @@ keep_request_ids(Config) -> on(Config, fun() ->
     Call = fun(Id) ->
         Number = fun(State) -> {reply, erlang:unique_integer(), State} end,
         {ok, _} = quorate_ct:retry(call, [expired], fun() ->
-            call(1, Number, #{request_id => Id})
+            call(1, Number, #{request_id => Id, keep_for => 1})
         end)
     end,
     [begin
@@ -305,7 +305,8 @@ delete_waits_for(Config) -> on(Config, fun() ->
     end,
     ?assertEqual([], Left(#{delete_waits_for => nothing})),
     await_log("with the unfinished jobs [finished]"),
-    ?assertEqual([awaiting, finished], Left(#{})),
+    ?assertEqual([failed, waiting, awaiting, finished], Left(#{})),
+    ?assertEqual([], Left(#{delete_waits_for => nothing})),
     ?assertEqual([failed, waiting, awaiting, finished], Left(#{delete_waits_for => jobs})),
     {ok, #{changed := 1}} = quorate_server:discard_jobs(server("failed")),
     ok = quorate_server_clock:advance(2 * ?HOUR),
@@ -316,7 +317,8 @@ end).
 %% The job and its key are named after the status that it is to reach.
 start_job(Status, Call, Options) ->
     Key = atom_to_list(Status),
-    {ok, ok} = call(Key, fun(_) -> {reply, ok, busy, [{job, Status, Call, Options}]} end, #{}),
+    Job = {job, Status, Call, Options#{if_exists => replace}},
+    {ok, ok} = call(Key, fun(_) -> {reply, ok, busy, [Job]} end, #{}),
     true = await(Status, fun() ->
         {ok, #{jobs := Found}} = quorate_server:jobs(server(Key), #{status => Status}),
         Found =/= []
