@@ -57,9 +57,11 @@ rows(server) ->
              "messages are dropped"}},
      {keep_request_ids, #{type => positive, default => 60000,
          expected => "a positive number of milliseconds",
-         meaning => "how long a [request id](servers.md#request-ids) is kept"}},
+         meaning => "how long a [request id](servers.md#request-ids) is kept at least. An id that "
+             "Quorate didn't make is kept for [96 hours](servers.md#webhooks)"}},
      {max_request_ids, #{type => positive, default => 10000,
-         meaning => "with this many kept ids, a call with a new id gets `:busy`"}},
+         meaning => "with this many ids within `keep_request_ids`, a call with a new id gets "
+             "`:busy`. As many older ids are kept"}},
      {max_long_request_ids, #{type => positive, default => 10000,
          meaning => "the limit for the ids of [calls with the option](servers.md#webhooks) "
              "`keep_for`"}},
@@ -120,8 +122,8 @@ rows(call) ->
              "bytes. The call is then retried until its timeout, and takes effect once"}},
      {keep_for, #{type => {integer, 1, 3650 * 24 * 3600000},
          expected => "a positive number of milliseconds, up to ten years, with a :request_id",
-         meaning => "keeps the request id for at least this long, up to ten years. Use it for "
-             "[webhooks](servers.md#webhooks)"}},
+         meaning => "keeps the request id for at least this long, up to ten years, in place of "
+             "the [default](servers.md#webhooks)"}},
      {await, #{type => boolean, implied => false,
          meaning => "waits for [a job's result](workflows.md#waiting-for-the-result), through "
              "deployments and crashes. It implies a request id"}},

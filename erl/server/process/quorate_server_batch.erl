@@ -86,7 +86,11 @@ has_state(#server{data = #data{store = Store, state = State}, batch = Batch}) ->
 remember(#{id := Id} = Meta, Outcome, #server{data = #data{requests = Requests}} = Server) ->
     Time = quorate_server_requests:time(now) + maps:get(keep_for, Meta, 0),
     Kind = quorate_server_requests:kind(Meta),
-    put_requests(quorate_server_requests:put(Id, Kind, Time, Outcome, Requests), Server);
+    Known = quorate_server_requests:put(Id, Kind, Time, Outcome, Requests),
+    case quorate_server_outside_ids:is_outside(Meta) of
+        true -> put_requests(quorate_server_requests:mark_outside(element(1, Id), Known), Server);
+        false -> put_requests(Known, Server)
+    end;
 remember(_, _, Server) ->
     Server.
 

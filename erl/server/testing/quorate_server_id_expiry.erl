@@ -94,7 +94,11 @@ status(#use{time = Time, callers = Callers}, Issued, Limit) ->
     end.
 
 %% Only a repetition with `keep_for' or `await' prolongs an id.
-time(#use{time = none}, Meta) -> age() + maps:get(keep_for, Meta, 0);
+time(#use{time = none}, Meta) ->
+    case quorate_server_outside_ids:is_outside(Meta) of
+        true -> age() + quorate_server_outside_ids:keep_ms();
+        false -> age() + maps:get(keep_for, Meta, 0)
+    end;
 time(#use{time = Time}, #{keep_for := Ms}) -> max(Time, age() + Ms);
 time(#use{time = Time}, #{await := true}) -> max(Time, age());
 time(#use{time = Time}, #{}) -> Time.

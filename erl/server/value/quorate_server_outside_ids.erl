@@ -109,10 +109,10 @@ add(Id, {Time, Outcome}, #outside{retained = Retained, newest = Newest, large = 
 
 drop_ids(Limit, Max, {#outside{retained = Retained} = Outside, Ids, Changed} = Before) ->
     Count = gb_sets:size(Retained),
-    case Count > 0 andalso gb_sets:take_smallest(Retained) of
-        {{Time, Id}, Rest} when Time < Limit; Count > Max ->
-            drop_ids(Limit, Max,
-                     {Outside#outside{retained = Rest}, maps:remove(Id, Ids), [Id | Changed]});
+    case gb_sets:next(gb_sets:iterator(Retained)) of
+        {{Time, Id} = Oldest, _} when Time < Limit; Count > Max ->
+            Rest = Outside#outside{retained = gb_sets:delete(Oldest, Retained)},
+            drop_ids(Limit, Max, {Rest, maps:remove(Id, Ids), [Id | Changed]});
         _ ->
             Before
     end.

@@ -19,13 +19,15 @@
 %% expires by its own time if space is scarce. A hold is stored as a second entry, which earlier
 %% releases take for another long id.
 %%
+%% An id that Quorate didn't make may be kept after its expiry (quorate_server_outside_ids).
+%%
 %% The ids are stored as a map. They are also listed in groups, in the order of their arrival, so
 %% that an expiry reads few of them.
 -module(quorate_server_requests).
 
 -export([new_id/0, time/1, horizon/1, lower_horizon/2, issued/2, kind/1]).
 -export([new/1, stored/1, find/5, put/5, prolong/4, reply/4, forget_replies/1]).
--export([hold/4, settle/4, pending/1, expires_between/5, expire/4]).
+-export([mark_outside/2, hold/4, settle/4, pending/1, expires_between/5, expire/4]).
 -export([is_empty/1, long_until/1, changed/1, saved/1]).
 
 -export_type([requests/0, stored/0, outcome/0, kind/0]).
@@ -57,6 +59,8 @@
                    holds = #{} :: #{term() => hold()},
                    short = #table{} :: #table{},
                    long = #table{} :: #table{},
+                   outside = quorate_server_outside_ids:new()
+                       :: quorate_server_outside_ids:outside(),
                    changed = [] :: [term()], % ids, since the last write
                    horizon = 0 :: time(),
                    expired_at = 0 :: time()}).
@@ -133,6 +137,11 @@ put({Id, Issued}, Kind, Time, Outcome, #requests{ids = Ids} = Requests)
     Known = {max(Issued, Time), Outcome},
     add(Kind, {Id, Known}, note([Id], Requests#requests{ids = Ids#{Id => Known}})).
 
+%% @doc Has a new id retained after its expiry.
+-spec mark_outside(term(), requests()) -> requests().
+mark_outside(Id, #requests{ids = Ids, outside = Outside} = Requests) ->
+    change(quorate_server_outside_ids:mark(Id, Ids, Outside), Requests).
+
 %% @doc Keeps a known id as a long one, beyond the later of both times. `same': it is kept beyond
 %% `Issued' already, as after an earlier copy of the same call.
 -spec prolong({term(), Issued :: time()}, time(), quorate_server_options:options(), requests()) ->
@@ -193,7 +202,11 @@ reply(Id, Reply, Options, #requests{ids = Ids, holds = Holds, expired_at = Recen
             {ok, settle(Id, time(now), Options, Replied)};
         {#{Id := {Time, none}}, #{}} ->
             Later = if Time < Recently -> Recently; true -> Time end,
-            {ok, update(has_id(Id, Time), Ids#{Id := {Later, {ok, Reply}}}, note([Id], Requests))};
+            case quorate_server_outside_ids:release(Id, Ids, Requests#requests.outside) of
+                other -> {ok, update(has_id(Id, Time), Ids#{Id := {Later, {ok, Reply}}},
+                                     note([Id], Requests))};
+                _ -> {ok, put({Id, Later}, short, Later, {ok, Reply}, remove(Id, Requests))}
+            end;
         _ ->
             same
     end.
@@ -215,15 +228,18 @@ expire(Now, Waiting, #{keep_request_ids := Keep} = Options, #requests{ids = All}
                         Id <- Own, {Time, _} <- [map_get(Id, All)], Time < Limit]
         ++ dispensable(Limit, Options, Requests) of
         [] ->
-            Requests#requests{expired_at = Now};
+            prune(Now, Options, Requests#requests{expired_at = Now});
         Old ->
             Expire = fun({Id, _}, R) when is_map_key({id, Id}, Waiting) -> renew(Id, Now, R);
                         ({Id, Time}, R) -> forget(Id, Time, R)
                      end,
             Expired = lists:foldl(Expire, Requests#requests{expired_at = Now}, Old),
             Latest = lists:max([element(1, map_get(Id, All)) || {Id, _} <- Old]),
-            update(fun(#group{oldest = Oldest}) -> Oldest =< Latest end, Expired#requests.ids,
-                   Expired)
+            #requests{ids = Left} = Expired,
+            Gone = [{Id, {Time, element(2, map_get(Id, All))}}
+                    || {Id, Time} <- lists:keysort(2, Old), not is_map_key(Id, Left)],
+            Updated = update(fun(#group{oldest = Oldest}) -> Oldest =< Latest end, Left, Expired),
+            prune(Now, Options, lists:foldl(fun retain/2, Updated, Gone))
     end.
 
 -spec horizon(requests()) -> time().
@@ -237,12 +253,14 @@ lower_horizon(Time, #requests{horizon = Horizon} = Requests) when Time < Horizon
 -spec is_empty(requests()) -> boolean().
 is_empty(#requests{ids = Ids}) -> map_size(Ids) =:= 0.
 
-%% @doc Returns the latest time of a long or held id, or 0.
+%% @doc Returns the latest time of a long, held or outside id, or 0.
 -spec long_until(requests()) -> time().
-long_until(#requests{holds = Holds} = Requests) when map_size(Holds) > 0 ->
-    lists:max([Newest || #group{newest = Newest} <- groups(Requests)]);
-long_until(#requests{long = #table{groups = Groups}}) ->
-    lists:max([0 | [Newest || #group{newest = Newest} <- Groups]]).
+long_until(#requests{holds = Holds, long = #table{groups = Long}, outside = Outside} = Requests) ->
+    Groups = case map_size(Holds) of
+                 0 -> Long;
+                 _ -> groups(Requests)
+             end,
+    lists:max([quorate_server_outside_ids:until(Outside) | [G#group.newest || G <- Groups]]).
 
 %% @doc Returns the ids that have changed since {@link saved/1}, as hints for their encoding.
 -spec changed(requests()) -> [term()].
@@ -256,13 +274,28 @@ saved(Requests) -> Requests#requests{changed = []}.
 
 note(Ids, #requests{changed = Changed} = Requests) -> Requests#requests{changed = Ids ++ Changed}.
 
+change({Outside, Ids, Changed}, Requests) ->
+    note(Changed, Requests#requests{ids = Ids, outside = Outside}).
+
+retain(Pair, #requests{ids = Ids, outside = Outside} = Requests) ->
+    change(quorate_server_outside_ids:retain(Pair, Ids, Outside), Requests).
+
+prune(Now, #{max_request_ids := Max}, #requests{ids = Ids, outside = Outside} = Requests) ->
+    change(quorate_server_outside_ids:prune({Now, Max}, Ids, Outside), Requests).
+
 %% A hold is void once an earlier release has changed the time of its id, or deleted the state.
 load({?HOLD(Id) = Key, Stored}, _, #requests{ids = Ids} = Requests) ->
     case {Stored, Ids} of
         {{Time, {ok, {_, _, _}}}, #{Id := {Time, _}}} -> Requests;
         _ -> note([Key], Requests#requests{ids = maps:remove(Key, Ids)})
     end;
-load({Id, {Time, Outcome}} = Pair, Now, #requests{ids = Ids, holds = Holds} = Requests) ->
+load({Id, _} = Pair, Now, #requests{ids = Ids, horizon = Horizon, outside = Outside} = Requests) ->
+    case quorate_server_outside_ids:load(Id, Horizon, Ids, Outside) of
+        other -> load_id(Pair, Now, Requests);
+        Change -> change(Change, Requests)
+    end.
+
+load_id({Id, {Time, Outcome}} = Pair, Now, #requests{ids = Ids, holds = Holds} = Requests) ->
     case Ids of
         #{?HOLD(Id) := {Time, {ok, {pending, _, _} = Hold}}} when Outcome =:= none ->
             add(long, Pair, Requests#requests{holds = Holds#{Id => Hold}});
@@ -281,8 +314,11 @@ insert(Id, {Until, Outcome}, {Status, Kind, _} = Hold, #requests{ids = Ids} = Re
     put({Id, Until}, case Status of pending -> long; answered -> Kind end, Until, Outcome,
         note([?HOLD(Id)], Held)).
 
-remove(Id, Before) ->
-    Requests = without_hold(Id, Before),
+remove(Id, #requests{ids = All, outside = Outside} = Before) ->
+    Requests = case quorate_server_outside_ids:release(Id, All, Outside) of
+                   other -> without_hold(Id, Before);
+                   Change -> change(Change, Before)
+               end,
     {{Time, _}, Ids} = maps:take(Id, Requests#requests.ids),
     update(has_id(Id, Time), Ids, Requests).
 

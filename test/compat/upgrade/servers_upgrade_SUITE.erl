@@ -19,7 +19,7 @@ suite() ->
     [{timetrap, {seconds, 600}}].
 
 all() ->
-    [forward_back_and_forward].
+    [forward_back_and_forward, waiting_jobs_and_outside_ids_go_back].
 
 init_per_testcase(Case, Config) ->
     [{context, quorate_ct:start(Case)} | Config].
@@ -59,6 +59,53 @@ forward_back_and_forward(Config) ->
     {1, First} = hd(Diary),
     ok = server(New, revert, [{upgrade_server, ?DIARY}, First]),
     ?assertEqual({1, 0}, call(Old, ?DIARY, get, reverted)).
+
+%% The server `jobs' has a job that waits for a signal, with another behind it, and `ids' has as
+%% many outside ids as it keeps, beside one that is new.
+waiting_jobs_and_outside_ids_go_back(Config) ->
+    Context = ?config(context, Config),
+    Start = fun(Version) ->
+        Node = start(Context, "anna", Version, []),
+        true = ct_nodes:await_one([Node], ?WAIT_MS),
+        Node
+    end,
+    Switch = fun(#{peer := Peer} = Node, Version) ->
+        Ref = monitor(process, Peer),
+        ok = quorate_ct:call(Node, init, stop, []),
+        receive {'DOWN', Ref, process, Peer, _} -> Start(Version) end
+    end,
+    Call = fun(Node, Key, Request, Options) ->
+        quorate_ct:call(Node, quorate_server, call,
+                        [{upgrade_jobs, Key}, Request, Options#{timeout => 30000}])
+    end,
+    Items = fun(Node, Key) -> element(2, Call(Node, Key, items, #{})) end,
+    New = Switch(Start(old), new),
+    [begin
+         {ok, _} = Call(New, Key, {act, [{job, j, {quorate_server, await, [go]}}]}, #{}),
+         ok = quorate_ct:call(New, quorate_server, cast,
+                              [{upgrade_jobs, Key}, [{job, j, {erlang, abs, [-2]}}]]),
+         [] = Items(New, Key)
+     end || Key <- ["jobs", "later"]],
+    [true = quorate_ct:await(room, fun() ->
+         Call(New, "ids", {add, N}, #{request_id => N}) =:= {ok, N}
+     end) || N <- lists:seq(1, 7)],
+    ?assertEqual({ok, 4}, Call(New, "ids", {add, 4}, #{request_id => 4})),
+    Old = Switch(New, old),
+    ?assertEqual([{ok, 8}, {ok, 9}, {ok, 10}],
+                 [Call(Old, "ids", {add, Id}, Options#{request_id => Id})
+                  || {Id, Options} <- [{short, #{}}, {long, #{keep_for => 3600000}},
+                                       {awaited, #{await => true}}]]),
+    [begin
+         {ok, _} = Call(Old, Key, {act, [{signal, j, go, 1}]}, #{}),
+         true = quorate_ct:await(first, fun() -> Items(Old, Key) =/= [] end)
+     end || Key <- ["jobs", "later"]],
+    %% It would run by itself within a minute.
+    _ = quorate_ct:call(Old, quorate_server, release_work, [{upgrade_jobs, "jobs"}, waiting]),
+    Both = [{j, {ok, {ok, 1}}}, {j, {ok, 2}}],
+    true = quorate_ct:await(second, fun() -> Items(Old, "jobs") =:= Both end),
+    Again = Switch(Old, new),
+    true = quorate_ct:await(later, fun() -> Items(Again, "later") =:= Both end),
+    ?assertEqual(Both, Items(Again, "jobs")).
 
 %% Nodes
 

@@ -207,7 +207,8 @@ change_requests(1, _, Requests) ->
 change_requests(2, _, Requests) ->
     quorate_server_requests:new(quorate_server_requests:stored(Requests));
 change_requests(Dice, Seq, Requests) when Dice < 20, Seq > 200 ->
-    Expired = quorate_server_requests:expire(100 * Seq, #{}, #{keep_request_ids => 20000},
+    Expired = quorate_server_requests:expire(100 * Seq, #{},
+                                             #{keep_request_ids => 20000, max_request_ids => 10000},
                                              Requests),
     {Horizon, Before} = quorate_server_requests:stored(Requests),
     Old = maps:filter(fun(_, {Time, _}) -> Time < 100 * Seq - 20000 end, Before),
@@ -237,7 +238,8 @@ a_request_id_is_a_small_patch(_) ->
     Put = fun(N, R) -> quorate_server_requests:put({rand:bytes(37), N}, short, N, {ok, N}, R) end,
     Before = lists:foldl(Put, quorate_server_requests:new(none), lists:seq(1, 5000)),
     After = Put(5002,
-                quorate_server_requests:expire(5002, #{}, #{keep_request_ids => 5000}, Before)),
+                quorate_server_requests:expire(5002, #{}, #{keep_request_ids => 5000,
+                                                            max_request_ids => 10000}, Before)),
     Encode = fun(Requests, Encoding) ->
         Value = {quorate_server, 1, #{requests => quorate_server_requests:stored(Requests)}},
         quorate_server_encoding:encode(Value, [], Encoding)

@@ -173,20 +173,20 @@ a_request_id_expires(Config) ->
         Test = fun(Options, Ms) -> fun() ->
             webhook(Options), advance(Ms), webhook(Options), [credit] = log(a)
         end end,
-        is_found(Test(#{}, 60001), #{}, "the request id event has expired"),
+        is_found(Test(#{}, 97 * ?HOUR), #{}, "the request id event has expired"),
         is_found(Test(#{keep_for => ?HOUR}, 2 * ?HOUR), #{}, "has expired"),
-        passes(Test(#{}, 60000), #{}),
+        passes(Test(#{}, 96 * ?HOUR), #{}),
         passes(Test(#{keep_for => ?HOUR}, ?HOUR), #{})
     end).
 
 a_repetition_prolongs_only_with_keep_for(Config) ->
     on(Config, fun() ->
         Test = fun(Options, Log) -> fun() ->
-            [begin webhook(Options), advance(40000) end || _ <- lists:seq(1, 4)],
+            [begin webhook(Options), advance(60 * ?HOUR) end || _ <- lists:seq(1, 4)],
             ?assertEqual(Log, log(a))
         end end,
         passes(Test(#{}, [credit, credit]), #{faults => 1}),
-        passes(Test(#{keep_for => 1}, [credit]), #{faults => 0})
+        passes(Test(#{keep_for => 60 * ?HOUR}, [credit]), #{faults => 0})
     end).
 
 %% The timer lets a fault move the clock during advance/1.
@@ -226,7 +226,7 @@ an_id_in_flight_stays(Config) ->
 other_tests_warn_of_expired_ids(Config) ->
     on(Config, fun() ->
         Test = fun(Options, Advance) ->
-            webhook(Options), ok = Advance(?HOUR), webhook(Options), [credit] = log(a)
+            webhook(Options), ok = Advance(97 * ?HOUR), webhook(Options), [credit] = log(a)
         end,
         Explored = fun() -> Test(#{}, fun quorate_explore:advance/1) end,
         ?assertEqual(1, count_warnings(fun() -> passes(Explored, #{extended => false}) end)),
@@ -236,7 +236,7 @@ other_tests_warn_of_expired_ids(Config) ->
             Test(Options, fun quorate_server_clock:advance/1)
         end end,
         ?assertEqual(1, count_warnings(Manual(#{}))),
-        ?assertEqual(0, count_warnings(Manual(#{keep_for => ?HOUR})))
+        ?assertEqual(0, count_warnings(Manual(#{keep_for => 97 * ?HOUR})))
     end).
 
 webhook(Options) ->
@@ -295,7 +295,7 @@ a_story_names_replaced_and_canceled_jobs(Config) ->
         Tells = fun(Then, Text) ->
             fails(fun() -> act(a, [Job(#{})]), Then(), error(no) end, #{}, Text)
         end,
-        Tells(fun() -> act(a, [Job(#{})]) end,
+        Tells(fun() -> act(a, [Job(#{if_exists => replace})]) end,
               "and gets ok\n  3. the job j of ct_explored \"a\" is replaced\n"),
         Tells(fun() -> act(a, [Job(#{if_exists => keep})]) end, "keeps its job j, and drops"),
         Tells(fun() -> act(a, [{cancel_task, j}]) end, "j of ct_explored \"a\" is canceled"),

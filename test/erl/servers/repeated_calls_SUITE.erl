@@ -21,7 +21,8 @@ all() -> [{group, member}, {group, local}, {group, isolated}, a_frozen_worker, a
 
 groups() ->
     Cases = [an_idempotent_call_is_repeated, wrong_options, long_ids_stay, long_ids_have_a_limit,
-             long_ids_keep_no_server_awake],
+             long_ids_keep_no_server_awake, outside_ids_stay, the_oldest_outside_id_goes,
+             outside_ids_lose_large_replies, a_short_keep_for_outlasts_no_sleep],
     [{member, [], Cases}, {local, [], Cases}, {isolated, [], [an_isolated_server]}].
 
 %% keys/1 leaves out a server with only long ids since cluster version 6.
@@ -74,14 +75,14 @@ end).
 
 long_ids_stay(Config) -> on_node(Config, fun() ->
     {ok, 1} = call(1, {add, a}, ?LONG(long)),
-    {ok, 2} = call(1, {add, b}, #{request_id => short}),
+    {ok, 2} = call(1, {add, b}, #{request_id => true}),
     {ok, 3} = call(1, {add, c}, #{request_id => prolonged}),
     ?assertEqual({ok, 3}, call(1, {add, c}, ?LONG(prolonged))),
     ok = configure(#{options => #{keep_request_ids => 1}}),
     sleep(1),
     quorate_ct:await(short_id_expired, fun() ->
         ?assertEqual({ok, 1}, call(1, {add, a}, ?LONG(long))),
-        ids(id(1)) =:= [long, prolonged]
+        ids(id(1)) =:= [long, prolonged, {'$quorate_outside', prolonged}]
     end),
     ?assertEqual({ok, 3}, call(1, {add, c}, #{request_id => prolonged})),
     ?assertEqual({ok, [c, b, a]}, call(1, items))
@@ -128,6 +129,64 @@ long_ids_keep_no_server_awake(Config) -> on_node(Config, fun() ->
     end),
     await_status(4, not_found)
 end).
+
+outside_ids_stay(Config) -> on_node(Config, fun() ->
+    ok = configure(#{options => #{keep_request_ids => 500, sleep_after => 200}}),
+    [{ok, 1} = add(Key, hook) || Key <- [1, 2]],
+    ok = quorate_server:delete({ct_server, 2}, 60000),
+    [await_status(Key, sleeping) || Key <- [1, 2]],
+    [begin
+         expire(1),
+         ?assertEqual([{ok, 1}, {error, reply_lost}], [add(Key, hook) || Key <- [1, 2]]),
+         await_status(1, sleeping)
+     end || _ <- [marked, retained]],
+    ?assertEqual({ok, [<<"1">>]}, quorate_server:keys(ct_server)),
+    ?assertEqual({ok, 1}, call(1, {add, hook}, ?LONG(hook))),
+    ?assertEqual({ok, [hook]}, call(1, items))
+end).
+
+the_oldest_outside_id_goes(Config) -> on_node(Config, fun() ->
+    ok = configure(#{options => #{keep_request_ids => 500, max_request_ids => 3,
+                                  max_long_request_ids => 1}}),
+    [begin {ok, N} = add(1, N), expire(1) end || N <- [1, 2, 3, 4]],
+    sleep(1),
+    ?assertEqual([{ok, 2}, {ok, 3}, {ok, 4}], [add(1, N) || N <- [2, 3, 4]]),
+    ?assertEqual({ok, 5}, call(1, {add, long}, ?LONG(long))),
+    ?assertEqual({ok, 6}, add(1, 1))
+end).
+
+outside_ids_lose_large_replies(Config) -> on_node(Config, fun() ->
+    ok = configure(#{options => #{keep_request_ids => 500}}),
+    Reply = <<0:200000/unit:8>>,
+    Large = fun(Id) ->
+        call(1, {run, fun(_, Items) -> {reply, Reply, [Id | Items]} end}, #{request_id => Id})
+    end,
+    [begin {ok, Reply} = Large(Id), expire(1) end || Id <- [old, new]],
+    ?assertEqual([{error, reply_lost}, {ok, Reply}], [Large(Id) || Id <- [old, new]]),
+    ?assertEqual({ok, [new, old]}, call(1, items))
+end).
+
+a_short_keep_for_outlasts_no_sleep(Config) -> on_node(Config, fun() ->
+    ok = configure(#{options => #{keep_request_ids => 500}}),
+    Add = fun() -> call(1, {add, a}, #{request_id => again, keep_for => 1}) end,
+    {ok, 1} = Add(),
+    sleep(1),
+    expire(1),
+    ?assertEqual({ok, 2}, Add())
+end).
+
+add(Key, Id) ->
+    quorate_ct:retry(call, [expired, busy],
+                     fun() -> call(Key, {add, Id}, #{request_id => Id}) end).
+
+%% Returns once the server has forgotten an id of Quorate's that is newer than all others.
+expire(Key) ->
+    Now = quorate_clock:read(now),
+    quorate_ct:await(expired, fun() ->
+        _ = call(Key, items, #{request_id => true}),
+        {ok, {_, 1, #{requests := {Horizon, _}}}, _} = quorate:recover_state(id(Key)),
+        Horizon > Now orelse timer:sleep(200) =/= ok
+    end).
 
 an_isolated_server(Config) -> on_node(Config, fun() ->
     Server = {ct_isolated_server, 1},
