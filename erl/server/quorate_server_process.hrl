@@ -43,7 +43,8 @@
                 rings_at :: integer(), % monotonic
                 %% For durable timers: the Unix time of the earliest, or `paused' after a refused
                 %% write. The alarm may ring before that, to look at the wall clock again.
-                due = none :: integer() | paused | none}).
+                %% `callers_first': the timers wait for a moment after the start.
+                due = none :: integer() | paused | callers_first | none}).
 
 %% Each group of modules owns its fields, and the other groups use its functions. `make check' reads
 %% the comments that begin with a folder, and rejects any other use.
@@ -63,6 +64,7 @@
                  awaited = none :: quorate_server_repeats:awaited(),
                  started_at :: integer(),                 % monotonic
                  alarm = none :: #alarm{} | none,         % for durable timers
+                 probation = none :: pid() | none,        % see quorate_server_probation
                  %% The timer that keeps the server from sleeping. `rest': with a longer interval.
                  tick :: {work | rest, reference()} | undefined,
                  is_used = true :: boolean(),             % since the last tick

@@ -29,9 +29,9 @@ waits(Before) ->
     ok = quorate_server_idle:waits(IsWorking, Server),
     Server.
 
-%% @doc Returns whether the server has tasks, attempts, waiting callers or a paused write.
+%% @doc Returns whether the server has tasks, attempts, waiting callers or paused timers.
 -spec is_working(#server{}) -> boolean().
-is_working(#server{alarm = #alarm{due = paused}}) -> true;
+is_working(#server{alarm = #alarm{due = Due}}) when Due =:= paused; Due =:= callers_first -> true;
 is_working(#server{waiting = Waiting}) when map_size(Waiting) > 0 -> true;
 is_working(Server) ->
     quorate_server_outbox:is_working(Server) orelse quorate_server_jobs:is_working(Server).

@@ -14,7 +14,7 @@
 
 -include("../quorate_server_process.hrl").
 
--export([start/4, is_this_node/1]).
+-export([start/4, finish/2, is_this_node/1]).
 
 -define(ALONE_FROM, 2).
 %% The first crash leaves no count, so the culprit has caused one more.
@@ -38,12 +38,21 @@ start(Context, Creator, Ring, #server{id = Id, arguments = Arguments} = Server) 
         true ->
             Watcher = begin_start(Id, crashes(Mark)),
             Loaded = quorate_server_loader:start(Creator, Server),
-            Started = fire(count_due(Loaded), Ring, Loaded),
-            Watcher ! finished,
-            Started;
+            %% Once a crash has been counted, a call must not be able to cause the next one.
+            case quorate_server_timers:arm_at_start(true, Loaded#server{probation = Watcher}) of
+                #server{alarm = #alarm{due = callers_first}} = Held when Count =:= 0 -> Held;
+                Armed -> finish(Ring, Armed)
+            end;
         false ->
-            quorate_server_timers:arm(quorate_server_loader:start(Creator, Server))
+            quorate_server_timers:arm_at_start(true, quorate_server_loader:start(Creator, Server))
     end.
+
+%% @doc Fires the timers that are due, and ends the probation.
+-spec finish(Ring :: fun((#server{}) -> #server{}), #server{}) -> #server{}.
+finish(Ring, #server{probation = Watcher} = Server) ->
+    Started = fire(count_due(Server), Ring, Server#server{probation = none}),
+    Watcher ! finished,
+    Started.
 
 -spec is_this_node(non_neg_integer()) -> boolean().
 is_this_node(Node) -> Node =:= this_node().

@@ -76,10 +76,10 @@ init(Parent, #{module := Module, key := Key, scope := Scope} = Arguments, Contex
                      started_at = Now, used_at = Now},
     case Context of
         #{is_suspect := true} ->
-            Ring = fun(Before) -> settle(ring(Before)) end,
-            loop(quorate_server_probation:start(Context, Creator, Ring, Server));
+            loop(quorate_server_probation:start(Context, Creator, fun ring_and_save/1, Server));
         #{} ->
-            loop(arm(quorate_server_loader:start(Creator, Server)))
+            Loaded = quorate_server_loader:start(Creator, Server),
+            loop(quorate_server_timers:arm_at_start(false, Loaded))
     end.
 
 %% Without a batch, drives the outbox and then waits. With a batch, adds waiting messages to it.
@@ -375,10 +375,14 @@ task_done(Task, Result, Before) ->
 %% Internals: timers
 
 %% Fires the durable timers that are due. `paused': the alarm ends a pause after a refused write.
+ring(#server{probation = Watcher} = Server) when is_pid(Watcher) ->
+    quorate_server_probation:finish(fun ring_and_save/1, Server);
 ring(#server{alarm = #alarm{due = paused}} = Server) ->
     arm(fire_singly(?TIMERS_MAX, settle(quorate_server_timers:rung(Server))));
 ring(Server) ->
     arm(fire_due(?TIMERS_MAX, quorate_deadline:in(?TIMERS_MS), quorate_server_timers:rung(Server))).
+
+ring_and_save(Server) -> settle(ring(Server)).
 
 %% Stops at `Until', so that calls don't wait behind slow timers. The failure of a timer that has
 %% crashed the previous process is saved at once, since the next timer may crash this process.

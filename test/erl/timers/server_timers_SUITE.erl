@@ -21,10 +21,10 @@ all() ->
 groups() ->
     Cases = [before_a_nested_call, set_by_resume, cancelled_by_resume, a_callback_takes_the_alarm,
              a_deadline_set_again_by_resume, two_timers_end_the_process, slow_timers_and_calls,
-             first_saved_by_a_task,
+             first_saved_by_a_task, resume_keeps_its_job,
              periodic, periodic_wakes_the_server, periodic_after_a_failure, invalid_periods],
     [{member, [], Cases ++ [beside_a_timer_that_cannot_be_saved, a_refused_write_and_sleep,
-                            periodic_and_isolated]},
+                            periodic_and_isolated, a_waiting_call_comes_first]},
      {local, [], Cases}].
 
 init_per_group(Mode, Config) ->
@@ -55,6 +55,35 @@ batch(Requests) ->
     ct_server:results(Calls).
 
 %% Cases
+
+%% The server hangs before a deadline, and restarts after it. A test's clock would hold no timer.
+a_waiting_call_comes_first(Config) -> quorate_ct:on(?config(node, Config), fun() ->
+    ok = persistent_term:put(?SERVER, #{}),
+    Deadline = quorate_server:now() + 2000,
+    set({at, Deadline}, silence),
+    {ok, Pid} = call(fun erlang:self/0),
+    ok = sys:suspend(Pid),
+    await(overdue, fun() -> quorate_server:now() > Deadline + 500 end),
+    exit(Pid, kill),
+    await(restarted, fun() -> not lists:member(quorate_server_table:process(id()), [Pid, none])
+                     end),
+    set({in, 1}, after_the_heartbeat),
+    await_fired([after_the_heartbeat]),
+    quorate:stop_sandbox(id())
+end).
+
+resume_keeps_its_job(Config) -> on_node(Config, fun() ->
+    Job = {job, j, {quorate_server, await, [go]}},
+    ok = persistent_term:put(?SERVER, #{resume => [Job]}),
+    Info = fun() -> call(fun() -> maps:with([id], quorate_server:job_info(j)) end) end,
+    {ok, #{id := _}} = First = Info(),
+    await(awaiting, fun() ->
+        call(fun() -> map_get(status, quorate_server:job_info(j)) end) =:= {ok, awaiting}
+    end),
+    outage(1),
+    ?assertEqual(First, Info()),
+    ?assertMatch({ok, [_]}, quorate_server:work({?SERVER, 1}))
+end).
 
 before_a_nested_call(Config) -> on_node(Config, fun() ->
     ?assertEqual([{ok, ok}, {ok, {ok, []}}],
