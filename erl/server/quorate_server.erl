@@ -417,8 +417,8 @@ revert(Server, At) -> revert(Server, At, #{}).
 %% @doc Restarts a server with an earlier state and its timers; see {@link quorate:revert_state/3}.
 %% The timeout is for the restart. It is 60,000 ms by default, since an isolated server has to boot
 %% a virtual machine. The history drops some versions, and such a version gives `{thinned,
-%% Nearest}'. With `exact', so does a time or `previous' whose version may have been dropped. With
-%% `hold_timers', the jobs and messages that overdue timers start are held too.
+%% Nearest}'. So does a time or `previous' whose version may have been dropped, unless `exact' is
+%% false. The jobs and messages that overdue timers start are held, unless `hold_timers' is false.
 -spec revert(server(), quorate:at(),
              timeout() | quorate:opts(#{timeout => timeout(), exact => boolean(),
                                         hold_timers => boolean()})) ->

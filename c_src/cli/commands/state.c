@@ -99,9 +99,7 @@ static void put_revert(struct member_call *call, const struct options *options)
 
     put_id_and_at(call, options);
     map = call_options(call, options->timeout_ms);
-    if (options->local.hold_timers != 0) {
-        pair_bool(&map, "hold_timers", true);
-    }
+    pair_bool(&map, "hold_timers", true);
 }
 
 /* --- Answers -------------------------------------------------------------- */
@@ -251,23 +249,20 @@ int state_show_run(const struct options *options)
 
 /* --- Reverting ------------------------------------------------------------ */
 
-/* Reverts to the version of a row. `inexact` says why it may be older than the
- * user wants; NULL: it isn't. */
+/* Reverts to the version of a row, unless `inexact` says why it may be older
+ * than the user wants. */
 static enum cli_exit revert_to(struct client *client, struct bytes row,
                                const char *inexact)
 {
     struct options options = *client->options;
-    bool must_be_exact = options.local.exact != 0;
     const struct version_text version =
         state_version_text(term_get(row, "version"));
 
     if (inexact != NULL) {
-        (void)fprintf(stderr, "quorate: %s%s\n", inexact,
-                      must_be_exact ? ". Nothing was reverted; name that "
-                                      "version to take it"
-                                    : ". --exact refuses such a revert");
-    }
-    if (inexact != NULL && must_be_exact) {
+        (void)fprintf(stderr,
+                      "quorate: %s. Nothing was reverted; name that version to "
+                      "take it\n",
+                      inexact);
         return CLI_EXIT_CONFIG;
     }
     options.local.words[1] = version.text;

@@ -50,9 +50,12 @@ defmodule Quorate.History do
 
   @doc """
   Restarts a sandbox with an earlier state and the timers of that state. This is a new version, so
-  it can be undone. A version that was dropped is refused with `{:thinned, nearest}`. For a time
-  whose version may have been dropped, it takes the last kept state before that time and logs a
-  warning; `exact: true` refuses instead. A time in the future is refused.
+  it can be undone. A version that was dropped is refused with `{:thinned, nearest}`. So is a time
+  whose version may have been dropped; `exact: false` takes the last kept state before it instead.
+  A time in the future is refused.
+
+  The jobs and messages that overdue timers start are [held](job-lifecycle.md#overdue-timers), and
+  so are a tree's overdue timers themselves. `hold_timers: false` lets them run.
   """
   @spec revert(Quorate.id(), at(), Quorate.options()) ::
           {:ok, Quorate.sandbox()} | {:error, Quorate.reason()}

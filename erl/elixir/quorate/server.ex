@@ -685,8 +685,7 @@ defmodule Quorate.Server do
 
   @doc """
   Restarts a server with an earlier state and its timers; see `Quorate.History.revert/3`. The options
-  are `:exact`, and `:timeout` for the restart (60,000 ms). With `hold_timers: true`, the jobs and
-  messages that overdue timers start are held too.
+  are `:exact`, `:hold_timers`, and `:timeout` for the restart (60,000 ms).
   """
   @spec revert(server(), Quorate.History.at(), timeout() | keyword()) :: :ok | {:error, reason()}
   def revert(server, at, options \\ []),

@@ -47,7 +47,7 @@ a_revert_holds_the_work_of_overdue_timers(Config) -> on(?config(worker, Config),
     ?assertEqual({error, {badarg, hold_timers}}, revert(1, Version, #{hold_timers => yes})),
     ok = revert(1, Version, #{hold_timers => false}),
     ?awaitMatch([_, _, _], call(1, notes)),
-    ok = revert(1, Version, ?HOLD),
+    ok = revert(1, Version, #{}),
     ?awaitMatch([{job, held}, {message, held}, {message, held}], work(1)),
     ok = call(1, [{timer, t, {in, 1}, [send(1, {note, new})]}]),
     ?awaitMatch([new], call(1, notes)),
@@ -69,7 +69,7 @@ past_times_are_overdue(Config) ->
     Look = fun() -> {call(2, notes), work(2)} end,
     ?awaitMatch({[_, _, _], []}, on(Worker, Look)),
     Version = lists:concat([Epoch, ".", Seq]),
-    _ = ct_rollbacks:json(["state", "revert", id(2), Version, "--hold-timers"], Config),
+    _ = ct_rollbacks:json(["state", "revert", id(2), Version], Config),
     ?awaitMatch({[later], [{job, held}, {job, held}]}, on(Worker, Look)).
 
 a_failing_timer_stays_overdue(Config) -> on(?config(worker, Config), fun() ->
@@ -119,7 +119,7 @@ a_list_says_that_overdue_timers_are_left(Config) ->
 
 %% Only the first firing of a periodic timer is overdue.
 replacing_a_held_job_is_logged(Config) -> on(?config(worker, Config), fun() ->
-    Version = set(4, {every, 500}, [job(j)]),
+    Version = set(4, {every, 500}, [erlang:append_element(job(j), #{if_exists => replace})]),
     ?awaitMatch([j | _], call(4, notes)),
     ok = logger:set_primary_config(level, warning),
     ok = logger:add_handler(?MODULE, ?MODULE, #{config => self()}),
