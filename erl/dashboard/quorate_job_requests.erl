@@ -18,7 +18,7 @@
                | ?FILTERS]).
 -define(SEARCHES, [list, summary, statuses, count, count_retry, gave_up, not_loading, list_work,
                    timeline, failure]).
--define(ACTIONS, [retry, fail, discard, release_work, discard_work]).
+-define(ACTIONS, [retry, fail, discard, release_work, discard_work, erase]).
 -define(STATUSES, [failed, failing, waiting, awaiting, queued, running, held, finished]).
 %% Keeps an answer below the 1 MiB that members take.
 -define(ROWS_MAX, 100).
@@ -211,6 +211,10 @@ run(#{do := Do} = Request, _, Report)
     found(quorate_work_requests:run(Request, Report));
 run(#{do := Do, kind := _}, _, _) ->
     refuse({"~ts doesn't take ~ts", [{value, Do}, {value, kind}]});
+run(#{do := erase, servers := <<Id/binary>>}, _, _) ->
+    found(quorate_server_work:erase(Id));
+run(#{do := erase}, _, _) ->
+    refuse({"erase needs the id of one server", []});
 run(#{do := list, servers := Servers, details := HasDetails} = Request, Filters, _) ->
     Options = Filters#{limit => limit(Request), values => HasDetails},
     #{jobs := Jobs} = Page = found(quorate_server:jobs(Servers, Options)),

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
- * `quorate sandbox erase`: stops a sandbox, discards its conflict copies, notes
- * the erasure in a repository, and only then prints the receipt
- * (test/sim/models/backup.py). It can be repeated. */
+ * `quorate sandbox erase`: has a server project its deletion, stops the
+ * sandbox, discards its conflict copies, notes the erasure in a repository, and
+ * only then prints the receipt (test/sim/models/backup.py). It can be repeated.
+ */
 #include "backup/notes.h"
 #include "backup/reader.h"
 #include "backup/upkeep.h"
@@ -10,11 +11,16 @@
 #include "cli/backup/copy.h"
 #include "cli/client/dropped_work.h"
 #include "cli/client/job.h"
+#include "cli/output/state_value.h"
 #include "etf/match.h"
+
+#include <stdio.h>
+#include <string.h>
 
 enum {
     CONFIRM_MS = 5000, /* for all members to delete their replicas */
     POLL_MS = 50,
+    REMAINS_SIZE_MAX = 256,
     COPIES_SIZE_MAX = REGISTRY_COPIES_ALL_MAX * sizeof(uint64_t),
 };
 
@@ -26,6 +32,7 @@ struct erasure {
     uint64_t epoch;    /* what the id had up to here is erased */
     bool has_existed;
     bool had_work;
+    bool has_row; /* in a projection; also if that is unknown */
     struct dropped_work work;
 };
 
@@ -75,12 +82,79 @@ static int check_running(struct erasure *erasure)
     return rv;
 }
 
+/* Sets `has_row` by the stored value. The id of each server has a slash. */
+static int look_for_row(struct erasure *erasure)
+{
+    struct member_session *session = erasure->job->session;
+    struct session_answer answer;
+    struct bytes value;
+    struct bytes outbox;
+    struct buf *arguments;
+    int rv;
+
+    if (memchr(erasure->id.data, '/', erasure->id.size) == NULL) {
+        return 0;
+    }
+    arguments = session_begin(session, "state_replicator", "recover_state", 1);
+    etf_put_binary(arguments, erasure->id);
+    rv = session_call(session, &answer);
+    if (rv != 0 || answer.error.size > 0) {
+        erasure->has_row = !bytes_is(answer.error, "not_found");
+        return rv;
+    }
+    value = term_at(answer.term, 1);
+    value = term_is(term_at(value, 0), "quorate_server") ? term_at(value, 2)
+                                                         : bytes_of(NULL, 0);
+    outbox = state_unwrap_isolated(term_get(value, "outbox"));
+    /* After a revert, only the next owner builds the outbox. */
+    if (term_has(value, "state")) {
+        erasure->has_row =
+            term_get_bool(outbox, "projected") || term_has(value, "returned");
+    } else {
+        erasure->has_row = term_has(term_get(outbox, "work"), "project");
+    }
+    return 0;
+}
+
+/* Only the server can write its row, so a worker deletes it as an application
+ * would. Whatever that answers, the stored value tells whether it has worked.
+ */
+static int project_deletion(struct erasure *erasure)
+{
+    struct member_session *session = erasure->job->session;
+    struct session_answer answer;
+    struct term_map map;
+    int rv = look_for_row(erasure);
+
+    if (rv != 0 || !erasure->has_row) {
+        return rv;
+    }
+    map = term_map_begin(session_begin(session, "quorate", "change_jobs", 1));
+    pair_string(&map, "do", "erase");
+    pair_binary(&map, "servers", erasure->id);
+    rv = session_call(session, &answer);
+    while (rv == 0 && term_is(term_get(term_untag(answer.term, "ok"), "status"),
+                              "pending")) {
+        struct bytes progress = term_untag(answer.term, "ok");
+
+        map = term_map_begin(
+            session_begin(session, "quorate", "ask_about_jobs", 1));
+        pair_raw(&map, "run", term_get(progress, "run"));
+        pair_raw(&map, "worker", term_get(progress, "worker"));
+        rv = session_call(session, &answer);
+    }
+    erasure->has_existed = rv == 0 && answer.error.size == 0;
+    return rv != 0 ? rv : look_for_row(erasure);
+}
+
 static int remove_from_cluster(struct erasure *erasure)
 {
     struct session_answer answer;
-    int rv = call_with_id(erasure, "quorate", "stop_sandbox", &answer);
+    int rv = project_deletion(erasure);
 
-    erasure->has_existed = rv == 0 && answer.error.size == 0;
+    rv = rv != 0 ? rv
+                 : call_with_id(erasure, "quorate", "stop_sandbox", &answer);
+    erasure->has_existed |= rv == 0 && answer.error.size == 0;
     rv = rv != 0 ? rv : list_copies(erasure);
     rv = rv != 0 ? rv
                  : call_with_id(erasure, "conflict_resolver", "discard_copies",
@@ -266,6 +340,22 @@ static int tell_of_other_rows(struct erasure *erasure)
 
 /* --- The command ---------------------------------------------------------- */
 
+static void put_remains(struct erasure *erasure, bool has_repository)
+{
+    char text[REMAINS_SIZE_MAX];
+
+    (void)snprintf(
+        text, sizeof(text),
+        "%sfreed disk blocks, and freed pages in state.mdb; the id in logs; %s",
+        erasure->has_row ? "its row in a projection, if it has one: delete "
+                           "that yourself; "
+                         : "",
+        has_repository ? "those series, until pruned"
+                       : "backups, which can restore it");
+    pair_string(&erasure->job->result, "remains", text);
+    erasure->job->has_warning |= erasure->has_row;
+}
+
 /* The epochs of an empty cluster that awaits its restore may be below those in
  * the backups. */
 static int run(struct erasure *erasure)
@@ -307,11 +397,7 @@ static int run(struct erasure *erasure)
     rv = rv != 0 ? rv : put_set_aside(erasure);
     rv = rv != 0 ? rv : tell_of_other_rows(erasure);
     rv = rv == 0 && url != NULL ? put_series(erasure) : rv;
-    pair_string(&job->result, "remains",
-                url != NULL ? "freed disk blocks; the id in logs; those "
-                              "series, until pruned"
-                            : "freed disk blocks; the id in logs; backups, "
-                              "which can restore it");
+    put_remains(erasure, url != NULL);
     return rv;
 }
 

@@ -36,7 +36,7 @@ defmodule Quorate.Projection do
       can write an old view after a newer view.
     * Return `:ok` even if nothing was written, because a failover repeats a version. `Repo.insert!`
       with an `on_conflict` query then raises `Ecto.StaleEntryError` on every attempt.
-    * Flag the row of a deleted server, and keep it. Otherwise a late write brings the row back.
+    * Clear and flag the row of a deleted server, and keep it, or a late write brings it back.
 
   The version is 32 hexadecimal digits. Its bytes sort in write order, even across a deletion or a
   restore. In PostgreSQL:
@@ -64,8 +64,9 @@ defmodule Quorate.Projection do
   UUID as text is stored as a UUID in a `uuid` column. Without a schema, this costs a second query
   in PostgreSQL, to get the column types.
 
-  A deletion sets `deleted`, and keeps the other columns. To overwrite some of them, pass
-  `{:deleted, values}` in place of `:deleted`.
+  A deletion sets `deleted`, and resets the other columns to their defaults, except those of the
+  primary key and those that the database numbers or generates. To give some of them other values,
+  pass `{:deleted, values}` in place of `:deleted`. Finding the columns costs a second query.
 
   The table has the columns `key`, `version`, `deleted` and `test_scope`, and the primary key
   `(key, test_scope)`. `test_scope` is empty, except under `Quorate.Case`: async tests that wrote
@@ -99,7 +100,9 @@ defmodule Quorate.Projection do
         do: %{row | columns: Text.for_postgres(row.columns, column_types(query, row))},
         else: row
 
-    case query.(statement(dialect, row), Enum.map(row.columns, &elem(&1, 1))) do
+    reset = if match?({:changed, _}, change), do: [], else: data_columns(query, dialect, row)
+
+    case query.(statement(dialect, row, reset), Enum.map(row.columns, &elem(&1, 1))) do
       %{num_rows: 0} -> warn_if_later(query, dialect, row, version)
       _ -> :ok
     end
@@ -113,6 +116,24 @@ defmodule Quorate.Projection do
     for %{rows: rows} <- [query.(sql, [table(row)])], [name, type] <- rows, into: %{} do
       {name, type}
     end
+  end
+
+  defp data_columns(query, :postgres, row) do
+    sql = """
+    SELECT attname::text FROM pg_attribute
+    WHERE attrelid = $1::text::regclass AND attnum > 0 AND NOT attisdropped AND attgenerated = ''
+    AND pg_get_serial_sequence($1::text, attname::text) IS NULL AND NOT EXISTS
+    (SELECT FROM pg_index WHERE indrelid = attrelid AND indisprimary AND attnum = ANY (indkey))\
+    """
+
+    List.flatten(query.(sql, [table(row)]).rows) -- Row.own_columns()
+  end
+
+  defp data_columns(query, :sqlite, row) do
+    names = Enum.reverse(row.table)
+    marks = list(1..length(names), &mark(:sqlite, &1))
+    sql = "SELECT name FROM pragma_table_info(#{marks}) WHERE pk = 0"
+    List.flatten(query.(sql, names).rows) -- Row.own_columns()
   end
 
   # An equal version is a repetition. A later version may block every write of this cluster.
@@ -151,15 +172,17 @@ defmodule Quorate.Projection do
   end
 
   # Versions sort by their bytes, which the collation of a PostgreSQL database need not do.
-  defp statement(dialect, %{columns: columns, unique: unique} = row) do
+  # `excluded` has the default of each column that the insertion leaves out.
+  defp statement(dialect, %{columns: columns, unique: unique} = row, reset) do
     collation = if dialect == :postgres, do: ~s( COLLATE "C"), else: ""
     names = Enum.map(columns, &elem(&1, 0))
+    updated = Enum.uniq((names -- unique) ++ reset)
 
     """
     INSERT INTO #{table(row)} AS saved (#{list(names, &quoted/1)})
     VALUES (#{list(1..length(names), &mark(dialect, &1))})
     ON CONFLICT (#{list(unique, &quoted/1)})
-    DO UPDATE SET #{list(names -- unique, &"#{quoted(&1)} = excluded.#{quoted(&1)}")}
+    DO UPDATE SET #{list(updated, &"#{quoted(&1)} = excluded.#{quoted(&1)}")}
     WHERE saved."version"#{collation} < excluded."version"\
     """
   end

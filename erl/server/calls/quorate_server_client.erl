@@ -17,7 +17,7 @@
 -include("../quorate_server.hrl").
 -include("quorate_server_client.hrl").
 
--export([call/3, cast/3, delete/2, outbox/4]).
+-export([call/3, cast/3, delete/2, delete_by_id/2, outbox/4]).
 -export([deliver/3]).
 
 %% Inlined, because every call runs them.
@@ -44,6 +44,13 @@ cast(Server, Request, Options) -> without_reply(request(Server, {cast, Request},
 -spec delete(term(), term()) -> ok | {error, quorate_server:reason()}.
 delete(Server, Options) ->
     without_reply(request(Server, delete, Options)).
+
+%% @doc For a caller that may lack the server's module.
+-spec delete_by_id(quorate_server_options:address(), pos_integer()) ->
+          ok | {error, quorate_server:reason()}.
+delete_by_id(Address, Ms) ->
+    without_reply(attempt(#call{address = Address, body = delete, meta = #{},
+                                until = quorate_deadline:in(Ms)})).
 
 %% @doc Makes a request to the outbox of a server (quorate_server_outbox_api).
 -spec outbox(quorate_server_options:address(), term(), Creates :: boolean(), pos_integer()) ->

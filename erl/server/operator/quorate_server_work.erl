@@ -4,9 +4,10 @@
 %% many, waits for it, and has them projected again. It wakes only the servers that have something
 %% to do.
 -module(quorate_server_work).
+-compile({no_auto_import, [erase/1]}).
 
 -export([list/1, held/2, change/3, reset_horizon/1, reproject/1, await/2, skip_pauses/1, ask/2]).
--export([filter/2, fold_work/4, change/4, count_overdue/2]).
+-export([filter/2, fold_work/4, change/4, count_overdue/2, erase/1]).
 
 -export_type([filter/0]).
 
@@ -17,6 +18,8 @@
 -define(CALL_MS, 60000).
 -define(ASK_MS, 1000).
 -define(LOOK_MS, 20).
+%% For a deletion, and then for a few attempts to project it.
+-define(ERASE_MS, 10000).
 
 -spec list(term()) -> {ok, [quorate_server:work()]} | error().
 list(Id) when is_binary(Id) ->
@@ -127,16 +130,25 @@ await(Servers, Timeout) when is_integer(Timeout), Timeout > 0; Timeout =:= infin
 await(_, _) ->
     {error, {badarg, timeout}}.
 
+%% @doc For `quorate sandbox erase': deletes a server, and gives it some time to project that.
+-spec erase(quorate:id()) -> {ok, #{}} | error().
+erase(Id) ->
+    case quorate_server_client:delete_by_id(address(Id), ?ERASE_MS) of
+        ok ->
+            _ = ask(Id, {release, waiting, projection}),
+            await_projection(Id, quorate_deadline:in(?ERASE_MS));
+        {error, Reason} ->
+            {error, Reason}
+    end.
+
 %% @doc For a test: attempts the waiting work of a server now.
 -spec skip_pauses(quorate:id()) -> {ok, non_neg_integer()} | error().
 skip_pauses(Id) -> ask(Id, skip_pauses).
 
-%% @doc Has a server change its outbox, and returns the count that it answers. The module in the
-%% address only names the queue for capacity, since no server is created.
+%% @doc Has a server change its outbox, and returns the count that it answers.
 -spec ask(quorate:id(), Operation :: term()) -> {ok, non_neg_integer()} | error().
 ask(Id, Operation) ->
-    Address = #{id => Id, module => ?MODULE, key => <<>>, scope => <<>>},
-    case quorate_server_client:outbox(Address, Operation, false, ?CALL_MS) of
+    case quorate_server_client:outbox(address(Id), Operation, false, ?CALL_MS) of
         {ok, Count} when is_integer(Count) -> {ok, Count};
         {ok, _} -> {error, {unsafe_reply, malformed}};
         {error, not_found} -> {ok, 0};
@@ -144,6 +156,19 @@ ask(Id, Operation) ->
     end.
 
 %% Internals
+
+%% The module only names the queue for capacity, since no server is created.
+address(Id) -> #{id => Id, module => ?MODULE, key => <<>>, scope => <<>>}.
+
+await_projection(Id, Until) ->
+    IsDone = case list(Id) of
+                 {ok, Work} -> [Row || #{kind := projection} = Row <- Work] =:= [];
+                 {error, _} -> false
+             end,
+    case IsDone orelse quorate_deadline:left(Until) =:= 0 of
+        true -> {ok, #{}};
+        false -> receive after 5 * ?LOOK_MS -> await_projection(Id, Until) end
+    end.
 
 warn_overdue({ok, 0}) ->
     ok;

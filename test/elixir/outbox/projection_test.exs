@@ -173,12 +173,31 @@ defmodule Quorate.ProjectionTest do
       upsert(Repo, "rooms", "gone", :deleted, version(2))
       upsert(Repo, "rooms", "gone", {:changed, %{title: :late}}, version(1))
       upsert(Repo, "rooms", "wiped", {:changed, %{"title" => :secret, "users" => 3}}, version(1))
-      upsert(Repo, "rooms", "wiped", {:deleted, title: nil}, version(2))
+      upsert(Repo, "rooms", "wiped", {:deleted, title: "nobody"}, version(2))
 
       assert Repo.run("SELECT key, title, users FROM rooms WHERE deleted ORDER BY 1;") == [
                "gone||",
-               "wiped||3"
+               "wiped|nobody|"
              ]
+    end
+
+    test "#{database}: a deletion resets the columns to their defaults", context do
+      connect(unquote(database), context)
+      id = %{postgres: "serial UNIQUE", sqlite: "integer PRIMARY KEY"}[unquote(database)]
+
+      [] =
+        Repo.run("""
+        CREATE TABLE people (id #{id}, key text UNIQUE, version text, deleted boolean, mail text,
+        visits integer NOT NULL DEFAULT 0, twice integer GENERATED ALWAYS AS (2 * visits) STORED);
+        """)
+
+      write = &upsert(Repo, "people", "1", &1, version(&2), test_scope: false)
+      read = fn -> Repo.run("SELECT id, mail, visits, twice FROM people;") end
+      write.({:changed, mail: "a@example.com", visits: 3}, 2)
+      write.(:deleted, 1)
+      assert read.() == ["1|a@example.com|3|6"]
+      write.(:deleted, 3)
+      assert read.() == ["1||0|0"]
     end
 
     test "#{database}: a server's row follows it through a crash and a deletion", context do

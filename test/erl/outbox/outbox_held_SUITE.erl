@@ -16,7 +16,7 @@
 suite() -> [{timetrap, {seconds, 120}}].
 
 all() -> [a_rollback, restores, a_failed_job, a_final_backup, a_recovery, surviving_replicas,
-          a_merge].
+          a_merge, an_erasure_is_projected].
 
 init_per_testcase(Case, Config) ->
     Context = quorate_ct:start(Case),
@@ -53,6 +53,23 @@ a_rollback(Config) ->
         await(row, 4, deleted),
         check_held()
     end).
+
+an_erasure_is_projected(Before) ->
+    Member = member("q", [], Before),
+    Config = [{member, Member} | Before],
+    Worker = attach(prepared("w", Config), [Member], Config),
+    on(Worker, fun() ->
+        set(options, #{project => true}),
+        [begin act(Key, [first], []), await(row, Key, ?FIRST), sleep(Key) end || Key <- [1, 2]]
+    end),
+    #{<<"existed">> := true, <<"remains">> := Remains} = json(["sandbox", "erase", id(1)], Config),
+    ?assertMatch(<<"freed disk blocks, and freed pages in state.mdb", _/binary>>, Remains),
+    ?assertEqual({deleted, not_found},
+                 on(Worker, fun() -> {ct_outbox:row(1), ct_outbox:status(1)} end)),
+    ok = quorate_ct:kill_node(?config(context, Config), Worker),
+    {1, Receipt, _} = run(["sandbox", "erase", id(2)], Config),
+    ?assertNotEqual(nomatch, string:find(Receipt, "its row in a projection")),
+    ?assertMatch(#{<<"existed">> := false}, json(["sandbox", "erase", id(2)], Config)).
 
 restores(Before) ->
     [Port] = quorate_ct:free_ports(1),

@@ -402,6 +402,7 @@ page_projections() {
 # iex -S mix
 defmodule Chat.Repo do
   def __adapter__, do: Ecto.Adapters.Postgres
+  def query!("SELECT" <> _, _, _options), do: %{rows: [["users"]]}
   def query!(_sql, [key | row], _options), do: Agent.update(Chat.Repo, &Map.put(&1, key, row))
 end
 $(block 'elixir room')
@@ -413,7 +414,7 @@ for user <- ["ann", "bob"], do: Chat.Room.call!("lobby", {:join, user})
 $(block 'elixir fill')
 Chat.Erasing.project("gone", :deleted, String.duplicate("0", 32))
 Agent.get(Chat.Repo, & &1)
-# => %{"lobby" => ["", _, false, 2], "gone" => ["", _, true, nil]}
+# => %{"lobby" => ["", _, false, 2], "gone" => ["", _, true, 0]}
 END
     run_elixir projections-room projections.block
 }
