@@ -18,7 +18,7 @@ defmodule Game.DurabilityTest do
       Chat.say(room, "ann", "hello")
     end
 
-    # The wait for the first player happens only once, so this hint is harmless.
+    # The first player has canceled the timer that closes an empty room, and it should stay so.
     assert {:ok, %{not_carried: [], hints: [%{reason: :timer_stays_ended}]}} =
              Quorate.Tree.check({Game.Room, {room, think_ms: 20_000}}, [], play)
   end
