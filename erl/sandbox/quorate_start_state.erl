@@ -12,6 +12,8 @@
 
 -export_type([value/0, start/0]).
 
+-define(OF_THE_START, [is_suspect, unfinished_starts, follows_loss]).
+
 -type value() :: {undefined | {ok, term()}, undefined | quorate:version()}.
 -type start() :: value() | {chain, quorate_chain_store:store()}.
 
@@ -82,9 +84,9 @@ hand_out({Id, Epoch}, Options, Child, Start) ->
                                 timers_held => quorate_chain_store:timers_held(Store),
                                 written_by => quorate_chain_store:written_by(Store)},
                        maps:with([periodic_timers, job_options, job_states, job_status,
-                                  long_request_ids, is_suspect, unfinished_starts], Options));
+                                  long_request_ids | ?OF_THE_START], Options));
         {server, _} ->
-            maps:merge(Context, maps:with([timers_held, is_suspect, unfinished_starts], Options));
+            maps:merge(Context, maps:with([timers_held | ?OF_THE_START], Options));
         {open, {chain, Store}} when is_map_key(isolation, Options) ->
             Context#{timer_keys => maps:keys(quorate_chain_store:timers(Store))};
         _ -> Context

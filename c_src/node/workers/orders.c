@@ -156,10 +156,10 @@ static void send_start(struct node *node, const struct agent *agent,
     }
     if (tree_spec_is(sandbox->spec)) {
         put_origin(node, sandbox, &map);
-        /* Its timers then wait for the calls that the failover has held up. */
-        if (follows_loss(node, sandbox)) {
-            pair_bool(&map, "follows_loss", true);
-        }
+    }
+    /* Its timers then wait for the calls that the failover has held up. */
+    if (follows_loss(node, sandbox)) {
+        pair_bool(&map, "follows_loss", true);
     }
     if (is_lost) {
         pair_bool(&map, "state_lost", true);

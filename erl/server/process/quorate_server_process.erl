@@ -79,7 +79,7 @@ init(Parent, #{module := Module, key := Key, scope := Scope} = Arguments, Contex
             loop(quorate_server_probation:start(Context, Creator, fun ring_and_save/1, Server));
         #{} ->
             Loaded = quorate_server_loader:start(Creator, Server),
-            loop(quorate_server_timers:arm_at_start(false, Loaded))
+            loop(quorate_server_timers:arm_at_start(is_map_key(follows_loss, Context), Loaded))
     end.
 
 %% Without a batch, drives the outbox and then waits. With a batch, adds waiting messages to it.
