@@ -170,6 +170,7 @@ enum api_fate api_fate(enum api_type type);
 #define FATE_OF_SECURITY_CREDENTIALS  FATE_NONE
 #define FATE_OF_SECURITY_DISCONNECT   FATE_NONE
 #define FATE_OF_AUDIT_LOG             FATE_NONE
+#define FATE_OF_INIT_CLUSTER          FATE_NONE
 #define FATE_OF_MERGE_PEEK            FATE_NONE
 #define FATE_OF_CONFIG_SYNC           FATE_NONE
 #define FATE_OF_CONFIG_EXPORT         FATE_NONE

@@ -93,6 +93,7 @@
         0)                                                                     \
     ONE(RELEASE_VERSION, MANAGER, "release_cluster_version", 0, LOCAL, MANAGE, \
         A(0), 0)                                                               \
+    ONE(INIT_CLUSTER, MANAGER, "init_cluster", 1, LOCAL, MANAGE, A(META), 0)   \
     BOTH(TOKEN, MANAGER, "token", 0, READ, READ, A(0), PROOF_OPTIONS,          \
          A(OPTIONS))                                                           \
     BOTH(EXECUTE, MANAGER, "execute_with_quorum", 1, READ, READ, A(MFA),       \

@@ -37,6 +37,9 @@
     RUN(START, "start", start_run, NULL, 0, TAKES(CONFIG),                     \
         "run a member in the foreground",                                      \
         "quorate start [--config FILE] [--SETTING VALUE ...]")                 \
+    ASK(INIT, "init", init_run, init_question, NULL, 0,                        \
+        TAKES(TARGET) TAKES(TIMEOUT) TAKES(CONFIG) TAKES(FORCE),               \
+        "found a new cluster, once", "quorate init      -t q1@10.0.0.1")       \
     ASK(STATUS, "status", client_run, status_question, NULL, 0, ASKS,          \
         "show the status of a member and its cluster",                         \
         "quorate status    -t q1@10.0.0.1")                                    \

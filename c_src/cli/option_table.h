@@ -44,6 +44,8 @@
            "default `--dir`")                                                  \
     OPTION(FORCE, force, 0, FLAG, NULL, NULL, 0,                               \
            "renew a certificate; override a refusal",                          \
+           "`init`: despite signs of an earlier cluster, or alone on a "       \
+           "volatile disk. "                                                   \
            "`pki issue`: replace an existing key and certificate. "            \
            "`config`: skip the validation on the workers. "                    \
            "`backup create`: use a repository of another cluster, or replace " \

@@ -38,6 +38,7 @@
 #include "node/tracing/tracing.h"
 #include "node/violations/violations.h"
 #include "node/workers/workers.h"
+#include "store/volatile_disk.h"
 
 #include <malloc.h>
 #include <signal.h>
@@ -407,6 +408,7 @@ static int run(const struct settings *settings, bool *ret_begins_anew)
     buf_init(&error, SETTINGS_ERROR_SIZE_MAX);
     rv = member_open(node, turn, &error);
     if (rv == 0) {
+        node->is_disk_volatile = volatile_disk_has(settings->data_dir);
         /* Don't wait for a majority, because the services on other hosts may be
          * started only after this service is ready. */
         (void)service_manager_tell(&node->lifecycle->manager, "READY=1");

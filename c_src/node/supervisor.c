@@ -8,7 +8,9 @@
  *         peers WORD     enum peer_search, before `worker`; then ` waits` until
  *                        the node has joined or bootstrapped a cluster
  *         beside WORD    `lost`: a connected node belongs to another cluster,
- *                        which has lost its majority; otherwise `none`
+ *                        which has lost its majority; `nodes`: there are other
+ *                        connected nodes; otherwise `none`
+ *         namesake       at the start: see `has_namesake` of struct node
  *         stopping MS    the node has begun to stop, and has this much time
  *         stop           it needs the member no longer; as the end of the input
  *         cookies A\tB   its cookie, and the alternate cookie or nothing
@@ -85,6 +87,9 @@ static void take_line(struct node *node, const char *line)
                        line + sizeof(name) - 1);
     } else if (strncmp(line, beside, sizeof(beside) - 1) == 0) {
         node->is_beside_lost = strcmp(line + sizeof(beside) - 1, "lost") == 0;
+        node->has_neighbours = strcmp(line + sizeof(beside) - 1, "none") != 0;
+    } else if (strcmp(line, "namesake") == 0) {
+        node->has_namesake = true;
     } else if (strcmp(line, "no epmd") == 0) {
         node->lifecycle->supervisor.has_no_epmd = true;
     } else if (strcmp(line, "stop") == 0) {

@@ -288,6 +288,15 @@ static int check_failover(struct settings *settings, struct buf *error)
     return 0;
 }
 
+/* The database knows of an earlier cluster, and a cluster that awaits a restore
+ * creates nothing. So neither needs `quorate init`. */
+static bool founds_safely(const struct settings *settings)
+{
+    return settings->await_restore ||
+           (settings->adopt_after_ms > 0 &&
+            settings->state_store == SETTINGS_STORE_POSTGRES);
+}
+
 int settings_check(struct settings *settings, struct buf *error)
 {
     const struct settings_member *self = find_self(settings);
@@ -328,6 +337,9 @@ int settings_check(struct settings *settings, struct buf *error)
     }
     if (rv == 0 && settings->postgres_failover) {
         rv = check_failover(settings, error);
+    }
+    if (settings_is_default(settings, "found")) {
+        settings->found = founds_safely(settings);
     }
     return rv;
 }

@@ -131,12 +131,16 @@
           "adds members that `join`, and replaces failed voters. 0: members "  \
           "change only by `quorate member`; see [members](members.md)")        \
     VALUE(NUMBER, cluster_size, START, "0", 0, 1000,                           \
-          "how many members a new cluster waits for",                          \
-          "how many members a new cluster must have before it creates "        \
-          "anything; 0 or 1: it needs no others")                              \
-    VALUE(BOOL, found, START, "true", 0, 0, "may bootstrap a new cluster",     \
-          "`false`: with an empty data directory this member only joins a "    \
-          "cluster, and never bootstraps a new cluster")                       \
+          "the fewest members that the cluster should have",                   \
+          "1 or 2: the cluster shrinks when nodes stop, even if they have "    \
+          "disks, and health accepts that. A new cluster waits for this "      \
+          "many members before it creates anything; 1 in development")         \
+    VALUE(BOOL, found, START, "false", 0, 0,                                   \
+          "found a cluster without `quorate init`",                            \
+          "`true`, for throwaway environments: with an empty data directory "  \
+          "this member founds a cluster without `quorate init`; if not "       \
+          "given, `true` in development, and with `postgres_failover`, "       \
+          "`adopt_after_ms` or `await_restore`")                               \
     VALUE(NUMBER, replace_after_ms, START, NULL, 0, 604800000,                 \
           "when an unresponsive voter is replaced",                            \
           "how long a voter must be unreachable for all other voters before "  \
@@ -157,11 +161,12 @@
           WORD(STOP_STAY, "stay") WORD(STOP_LEAVE, "leave")                    \
               WORD(STOP_AUTO, "auto") WORD(STOP_KEEP_SIZE, "keep_size"),       \
           "keep the vote at a stop, or hand it over",                          \
-          "with `voters`, what a graceful stop does; `auto`: vote and "        \
-          "replicas go to a standby, or to the other voters if the majority "  \
-          "would end; `leave`: also whenever another voter is missing; "       \
-          "`keep_size`, for persistent disks: only to a standby; "             \
-          "`stay`: nothing moves; see [members](members.md)")                  \
+          "with `voters`, what a graceful stop does; `keep_size`: vote and "   \
+          "replicas go only to a standby; `auto`: the same, but with a "       \
+          "volatile disk or a `cluster_size` of 1 or 2 also to the other "     \
+          "voters, if the majority would end; `leave`: also whenever "         \
+          "another voter is missing; `stay`: nothing moves; see "              \
+          "[members](members.md)")                                             \
     VALUE(NUMBER, stop_timeout_ms, START, "25000", 100, 86400000,              \
           "the longest time from SIGTERM to the exit",                         \
           "longest time from SIGTERM to the exit; a member that is still "     \

@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 # A release with Quorate on pods without volumes (docs/operations/containers.md). Each pod hands
 # its states over before it exits. If all pods stop at once, the states are lost.
+# At the first deployment, found the cluster by hand, and never from an init container:
+#   kubectl exec deployment/app -- /app/bin/quorate init
 # The nodes find each other by this name, which is in DNS_CLUSTER_QUERY. No node is ready before
 # the cluster has formed, so the addresses of all pods are published.
 apiVersion: v1
@@ -126,17 +128,6 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: spec.nodeName
-            # The first start creates nothing before three nodes are connected.
-            - name: QUORATE_CLUSTER_SIZE
-              value: "3"
-            # After the first start, so that new pods can never form a second cluster:
-            #   kubectl create configmap app-quorate --from-literal=found=false
-            - name: QUORATE_FOUND
-              valueFrom:
-                configMapKeyRef:
-                  name: app-quorate
-                  key: found
-                  optional: true
             # With the brackets it is valid for IPv4 and for IPv6.
             - name: QUORATE_PROBE_LISTEN
               value: "[$(POD_IP)]:9471"

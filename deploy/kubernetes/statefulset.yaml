@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 # A release with Quorate on pods with volumes (docs/operations/containers.md). The states survive
 # a stop of all pods.
+# At the first deployment, found the cluster by hand, and never from an init container:
+#   kubectl exec statefulset/app -- /app/bin/quorate init
 # The nodes find each other by this name, which is in DNS_CLUSTER_QUERY. No node is ready before
 # the cluster has formed, so the addresses of all pods are published.
 apiVersion: v1
@@ -132,17 +134,6 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: spec.nodeName
-            # The first start creates nothing before three nodes are connected.
-            - name: QUORATE_CLUSTER_SIZE
-              value: "3"
-            # After the first start, so that new pods can never form a second cluster:
-            #   kubectl create configmap app-quorate --from-literal=found=false
-            - name: QUORATE_FOUND
-              valueFrom:
-                configMapKeyRef:
-                  name: app-quorate
-                  key: found
-                  optional: true
           volumeMounts:
             - name: data
               mountPath: /data

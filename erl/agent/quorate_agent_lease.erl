@@ -155,6 +155,7 @@ effect({monitor, Member}, State) ->
 effect({attach, Member, Incarnation, Clock}, #state{table = Table} = State) ->
     Body = #{pid => self(), incarnation => Incarnation, clock => Clock,
              cluster => quorate_lease:cluster(State#state.lease),
+             born => quorate_lease:born(State#state.lease),
              capacity => State#state.capacity, os => State#state.os,
              running => quorate_sandbox_table:running(Table),
              provisional => quorate_sandbox_table:provisional(Table),

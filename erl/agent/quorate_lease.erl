@@ -35,7 +35,7 @@
 -module(quorate_lease).
 
 -export([new/3, step/3, deadline/1, until/1, ends/1, id/1, may_act/3, granted_after/1,
-         member/1, home/1, holders/1, members/1, incarnation/1, cluster/1]).
+         member/1, home/1, holders/1, members/1, incarnation/1, cluster/1, born/1]).
 -export([is_asking/2, is_limited/1]).
 
 -export_type([lease/0, event/0, effect/0, clock/0, incarnation/0]).
@@ -67,6 +67,7 @@
          failures = 0 :: non_neg_integer(), % members lost in a row
          id :: non_neg_integer() | undefined,
          cluster = 0 :: non_neg_integer() | undecided, % that the node is bound to; 0: none
+         born = 0 :: non_neg_integer(),    % the first epoch of that cluster; 0: unknown
          floor = 0 :: non_neg_integer(),   % older than all claims of this incarnation
          ttl = 0 :: non_neg_integer(),
          interval = ?ATTACH_RETRY_MS :: pos_integer(),
@@ -185,6 +186,11 @@ incarnation(#lease{incarnation = Incarnation}) -> Incarnation.
 %% this is local mode.
 -spec cluster(lease()) -> non_neg_integer() | undecided.
 cluster(#lease{cluster = Cluster}) -> Cluster.
+
+%% @doc Returns the first epoch of that cluster, or 0. It tells the cluster from an empty successor
+%% with the same list of members, which has the same id.
+-spec born(lease()) -> non_neg_integer().
+born(#lease{born = Born}) -> Born.
 
 %% @doc Returns whether this node has kept asking for its lease until now. One that hangs has not.
 -spec is_asking(clock(), lease()) -> boolean().
@@ -351,7 +357,7 @@ attached(Body, Now, Lease) ->
             {monitor_if_new(Member, Lease) ++ Left ++ [{attached, Member, Known}],
              Lease#lease{phase = attached, member = Member, home = Member, members = Known,
                          pending = Later, failures = 0, id = Id, ttl = Ttl,
-                         cluster = maps:get(cluster, Body, 0),
+                         cluster = maps:get(cluster, Body, 0), born = maps:get(born, Body, 0),
                          floor = floor(Id, Lease), interval = Interval,
                          until = later(Clock + Ttl, Lease#lease.until), absent = no,
                          is_limited = is_map_key(limited, Body), heard = Now, next = Next}};

@@ -191,6 +191,8 @@ own(Settings, Node, #{data_dir := DataDir, host := HostAddress} = Defaults) ->
 formed(Settings, #{members := [], join := []} = Own) ->
     Own#{settings => [{"--voters", "3"}] ++ waits_for(Settings) ++ founds(Settings)
              ++ stops(Settings)};
+formed(#{found := _} = Settings, #{join := []} = Own) ->
+    formed(maps:remove(found, Settings), Own#{settings => founds(Settings)});
 formed(Settings, Own) ->
     case [Key || Key <- [cluster_size, found, on_stop, peers], is_map_key(Key, Settings)] of
         [] -> Own;

@@ -32,7 +32,7 @@ prepare(#{own := #{members := [], join := [], data_dir := Dir, settings := Optio
     Setting = maps:get(bootstrap_wait, Config, default),
     Mark = filename:join(Dir, ?MARK),
     IsExempt = lists:member({"--found", "false"}, Options)
-        orelse quorate_data_dir:owner(Dir) =/= none,
+        orelse not quorate_data_dir:is_unused(Dir),
     IsMarked = filelib:is_regular(Mark),
     case IsExempt andalso not IsMarked of
         true -> 0;

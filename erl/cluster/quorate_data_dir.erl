@@ -13,7 +13,7 @@
 -module(quorate_data_dir).
 
 -export([default/1, temporary/0, prepare/2, owner/1, is_alone/1, begins_anew/1, is_in_use/1]).
--export([local/1, check_owner/2, why_unknown/1]).
+-export([local/1, check_owner/2, why_unknown/1, is_unused/1, has_namesake/2]).
 
 %% @doc Returns the default directory: below the user's data directory, or a temporary one
 %% under `mix test'.
@@ -88,6 +88,22 @@ is_alone(Dir) ->
         {ok, Text} -> length(binary:matches(Text, <<"\nmember ">>)) =:= 1;
         {error, _} -> false
     end.
+
+%% @doc Returns whether a directory is empty, or its member has never heard of a cluster.
+-spec is_unused(file:filename_all()) -> boolean().
+is_unused(Dir) ->
+    case file:read_file(filename:join(Dir, "identity")) of
+        {ok, Text} -> binary:match(Text, <<"\ncluster -\n">>) =/= nomatch andalso knows_none(Text);
+        {error, _} -> true
+    end.
+
+%% @doc Returns whether this directory is named after the node and is unused, while one beside it
+%% has the data of a stopped member whose name differs only in the host.
+-spec has_namesake(file:filename_all(), Member :: node()) -> boolean().
+has_namesake(Dir, Member) ->
+    Name = atom_to_binary(Member),
+    string:prefix(filename:basename(Dir), atom_to_list(node())) =/= nomatch
+        andalso lists:any(fun({_, Owner}) -> alive(Owner) =:= alive(Name) end, earlier(Dir, Name)).
 
 %% @doc Returns whether the member of a directory is to put its files aside at its next start.
 -spec begins_anew(file:filename_all()) -> boolean().
@@ -197,19 +213,20 @@ log_use(Dir, Origin) ->
 
 %% Warns if this directory is new, and one beside it may have been this node's.
 warn(Dir, Name) ->
-    case {owner(Dir), earlier(filename:dirname(Dir), Name)} of
-        {none, [{Other, Owner} | _]} ->
+    case earlier(Dir, Name) of
+        [{Other, Owner} | _] ->
             logger:warning("quorate: data directory ~ts is empty, but ~ts has the data of the "
                            "stopped member ~ts. Ignore this if they are not this node's. ~ts",
                            [Dir, Other, Owner, advice(Other, Owner, Name)]);
-        _ ->
+        [] ->
             ok
     end.
 
-%% Returns the unused directories that may have been this node's, the likeliest first. A cluster
+%% Returns the abandoned directories that may have been this node's, the likeliest first. A cluster
 %% that ran on this machine under other names is another application's.
-earlier(Parent, Name) ->
-    All = directories(Parent),
+earlier(Own, Name) ->
+    All = [Other || is_unused(Own), {Dir, _} = Other <- directories(filename:dirname(Own)),
+                    not is_unused(Dir)],
     Owners = [Owner || {_, Owner} <- All],
     Found = [{IsNamesake, filelib:last_modified(filename:join(Dir, "identity")), Dir, Owner}
              || {Dir, Owner} <- All, is_abandoned(Dir),
@@ -240,6 +257,10 @@ knows_any(Dir, Members) ->
         {error, _} ->
             false
     end.
+
+%% Its own name comes before the members.
+knows_none(Text) ->
+    re:run(Text, "^name (\\S+)$.*^member \\S+ \\S+ (?!\\1 )", [multiline, dotall]) =:= nomatch.
 
 %% Nodes look for a member on the host in its name, so only a recovery can change that host.
 advice(Dir, Owner, Name) ->

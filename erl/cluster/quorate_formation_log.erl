@@ -75,10 +75,12 @@ waiting(#{founders := #{there := There, silent := Silent}, awaits := Size}, Neig
                      "yet: ~b",
                      [Size, names(There), names(Outside), names(Silent -- Outside), Unseen])}]
     end;
+waiting(#{awaits_init := true}, _) ->
+    []; % the member logs it
 waiting(#{stray := true, is_listed := false}, Neighbours) ->
     [{notice,
-      format("this node only joins a cluster (found is false, or it has belonged to one), and no "
-             "connected node has one with a majority; connected: ~ts",
+      format("this node only joins a cluster, and no connected node has one with a majority; "
+             "connected: ~ts",
              [names([Member || {Member, _} <- Neighbours])])}];
 waiting(#{}, _) ->
     [].

@@ -87,8 +87,12 @@ init(Member) ->
     end.
 
 -spec handle_continue(started, #state{}) -> {noreply, #state{}}.
-handle_continue(started, #state{member = #{name := Name}} = State) ->
-    ok = quorate_agent:member_ready(Name),
+handle_continue(started, #state{member = #{name := Name, data_dir := Dir}} = State) ->
+    %% A member that has lost its data must not unbind the node from its cluster.
+    ok = case quorate_data_dir:is_unused(Dir) of
+             true -> quorate_agent:member_event({member_failed, Name});
+             false -> quorate_agent:member_ready(Name)
+         end,
     ok = quorate_neighbours:member_ready(),
     ok = tell_stopping(State),
     {noreply, State}.
@@ -246,10 +250,10 @@ peers_line() ->
     end.
 
 beside_line() ->
-    case quorate_neighbours:is_beside_lost() of
-        true -> "beside lost\n";
-        false -> "beside none\n"
-    end.
+    ["beside ", atom_to_list(quorate_neighbours:beside()), "\n"].
+
+namesake_line(#{data_dir := Dir, name := Name}) ->
+    ["namesake\n" || quorate_data_dir:has_namesake(Dir, Name)].
 
 worker(#state{member = #{name := Name}}) ->
     case {quorate_node_table:is_booting() orelse whereis(quorate_agent) =:= undefined,
@@ -284,15 +288,18 @@ open(#state{member = #{daemon_path := Program, data_dir := DataDir} = Member} = 
                   #{postgres_url := Url} -> [{"QUORATE_POSTGRES_URL", Url()}];
                   #{} -> []
               end,
+    IsProduction = quorate_mode:is_release() orelse quorate_mode:is_mix_prod(),
     Port = erlang:open_port({spawn_executable, Program},
                             [binary, exit_status, use_stdio, hide, {line, ?LINE_SIZE_MAX},
                              {env, Secrets ++ maps:get(environment, Member, [])
                                    ++ quorate_member_log:environment()
+                                   ++ quorate_variables:defaults(IsProduction, os:env())
                                    ++ quorate_variables:hidden()},
                              {args, quorate_app_settings:arguments(Member)}]),
     Cookies = quorate_cookies:get(),
     try
         true = port_command(Port, [first_cookie_lines(Cookies), epmd_line(), peers_line(),
+                                   namesake_line(Member),
                                    "node ", atom_to_binary(node()), "\nworker starting\n"])
     catch
         error:badarg -> true % It is gone already; its exit status follows.

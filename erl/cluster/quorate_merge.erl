@@ -25,6 +25,7 @@
                   identity := binary(),
                   attempts => [{binary(), pos_integer()}],
                   cluster_size => non_neg_integer(), awaits_restore => boolean(),
+                  founds => boolean(), awaits_init => boolean(),
                   founders => none | #{there | silent | needed => [node()]},
                   %% Members of the target, while this cluster waits for its answer.
                   host_members => [{node(), Address :: binary()}],

@@ -6,7 +6,7 @@
 -module(quorate_neighbours).
 -behaviour(gen_server).
 
--export([start_link/1, member_ready/0, is_beside_lost/0]).
+-export([start_link/1, member_ready/0, beside/0]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 -export([run/1, seek/2]).
 
@@ -37,7 +37,7 @@
 %% The same while nothing runs until the target answers.
 -define(WAIT_MIN_MS, 100).
 -define(WAIT_MAX_MS, 5000).
--define(BESIDE_LOST, {?MODULE, beside_lost}).
+-define(BESIDE, {?MODULE, beside}).
 
 -record(state,
         {settings :: settings(),                    % stays first: see quorate_peer_probe
@@ -64,9 +64,10 @@ start_link(Settings) ->
 member_ready() ->
     gen_server:cast(?MODULE, member_ready).
 
-%% @doc See {@link quorate_formation_log:is_beside_lost/2}.
--spec is_beside_lost() -> boolean().
-is_beside_lost() -> persistent_term:get(?BESIDE_LOST, false).
+%% @doc Returns whether other nodes take part. `lost': see {@link
+%% quorate_formation_log:is_beside_lost/2}.
+-spec beside() -> none | nodes | lost.
+beside() -> persistent_term:get(?BESIDE, none).
 
 -spec init(settings()) -> {ok, #state{}}.
 init(#{wait_ms := WaitMs} = Settings) ->
@@ -90,7 +91,8 @@ handle_cast({cluster, Node, #{member := Member, name := Name, look := Look} = In
     end;
 handle_cast(caller_waits, #state{wait = Wait} = State) when Wait =/= over ->
     {noreply, State#state{wait = quorate_bootstrap:caller_waits(Wait, quorate_deadline:now_ms())}};
-handle_cast(member_ready, #state{look = #{failover := _}} = State) ->
+handle_cast(member_ready, #state{look = Look} = State)
+  when is_map_key(failover, Look); map_get(awaits_init, Look) ->
     {noreply, tell_soon(State)};
 handle_cast(_, State) ->
     {noreply, State}.
@@ -158,6 +160,8 @@ log_if_alone(#state{has_looked = false, wait = over, look = Look} = State) ->
     case Look of
         #{failover := _} ->
             ok; % the database holds any other cluster
+        #{founds := false} ->
+            ok;
         #{leads := true, has_grown := false, is_listed := false, awaits := 0} ->
             quorate_log_queue:log(notice,
                 "quorate: until this node is connected to the others, they may run "
@@ -174,7 +178,11 @@ log_awaited(#state{look = Look, logged = Logged} = State) ->
     {Lines, Logged1} = quorate_formation_log:next(Look, Neighbours, quorate_deadline:now_ms(),
                                                   Logged),
     _ = [quorate_log_queue:log(Level, "~ts", [Text]) || {Level, Text} <- Lines],
-    ok = persistent_term:put(?BESIDE_LOST, quorate_formation_log:is_beside_lost(Look, Neighbours)),
+    ok = persistent_term:put(?BESIDE, case quorate_formation_log:is_beside_lost(Look, Neighbours) of
+                                          true -> lost;
+                                          false when Neighbours =:= [] -> none;
+                                          false -> nodes
+                                      end),
     State#state{logged = Logged1}.
 
 delay(#state{wait = Wait}) when Wait =/= over ->

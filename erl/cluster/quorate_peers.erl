@@ -125,7 +125,7 @@ log_bootstrap(#peers{verdict = none}) ->
 log_bootstrap(Peers) ->
     quorate_log_queue:log(warning,
         "quorate: this node bootstraps a new, empty cluster, although a cluster may "
-        "exist among its peers: ~ts. It keeps looking; set found to false if it must "
+        "exist among its peers: ~ts. It keeps looking; with found set to false it would "
         "only join", [causes(Peers)]).
 
 %% Internals

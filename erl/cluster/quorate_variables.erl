@@ -5,7 +5,7 @@
 %% variables that it doesn't know (c_src/cli/arguments/variables.c). Pure.
 -module(quorate_variables).
 
--export([ignored/3, hidden/0]).
+-export([ignored/3, hidden/0, defaults/2]).
 
 %% The member gets the application's default as an argument, which wins over the variable.
 -define(WITH_DEFAULT, [name, data_dir, listen, voters, vote]).
@@ -27,6 +27,16 @@ ignored(Settings, Member, Environment) ->
 -spec hidden() -> [{string(), false}].
 hidden() ->
     [{variable(Key), false} || Key <- of_node()].
+
+%% @doc Returns the variables that development adds to the member's environment. The application's
+%% settings are arguments, which take precedence.
+-spec defaults(IsProduction :: boolean(), Environment :: [{string(), string()}]) ->
+          [{string(), string()}].
+defaults(true, _) ->
+    [];
+defaults(false, Environment) ->
+    [Default || {Name, _} = Default <- [{"QUORATE_FOUND", "true"}],
+                string:trim(proplists:get_value(Name, Environment, "")) =:= ""].
 
 %% Internals
 

@@ -176,7 +176,7 @@ command(member, Host, #{program := Program, work := Work} = Context) ->
       "--epmd=false", "--listen", chaos_api:address(Host), "--snapshot-log-size", "4MiB",
       "--ownership-journal-dir", Journal, "--ownership-journal-size", "1GiB",
       "--quarantine-trial-after-ms", integer_to_list(?TRIAL_AFTER_MS),
-      "--voters", integer_to_list(?VOTERS) | patience() ++ joins(Host, Generation)],
+      "--found=true", "--voters", integer_to_list(?VOTERS) | patience() ++ joins(Host, Generation)],
      [{"CHAOS_DISK", Dir} | chaos_database:env(Host)]};
 command(worker, Host, #{work := Work, sink := Sink} = Context) ->
     Others = [chaos_api:member(H) || H <- chaos_plan:hosts(), H =/= Host],

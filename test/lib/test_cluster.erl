@@ -5,7 +5,7 @@
 -module(test_cluster).
 
 -export([start_members/2, start_member/4, start_erl/4, start_elixir/4, start_program/4]).
--export([host/1, place/2, member_files/2]).
+-export([init/3, host/1, place/2, member_files/2]).
 -export([main/2, main/3, kill/1, signal/2, signal_all/2, is_running/1, await/3, free_ports/1]).
 -export([resident_kib/1, cpu_ms/1]).
 
@@ -19,6 +19,7 @@
     cookie := string(),
     pki => file:filename(),
     member_arguments => [string()],
+    awaits_init => true, % else the members found their cluster themselves
     http_ports => #{Name :: string() => inet:port_number()}
 }.
 
@@ -52,8 +53,21 @@ start_member(#{program := Program, work := Work} = Context, Name, Port, Voters) 
              || {N, P} <- Voters, length(Voters) > 1
             ]) ++
             member_files(Context, Name) ++ http(Context, Name) ++
+            ["--found=" ++ atom_to_list(not is_map_key(awaits_init, Context))] ++
             maps:get(member_arguments, Context, []),
     spawn_os(Context, Name, Program, Args).
+
+%% Runs `quorate init' against the member of this name and port.
+-spec init(context(), string(), inet:port_number()) -> ok.
+init(#{program := Program, work := Work} = Context, Name, Port) ->
+    Target = lists:concat([node_of(Context, Name), "=127.0.0.1:", Port]),
+    Args = ["init", "--cookie-file", filename:join(Work, "cookie"), "--target", Target],
+    Command = open_port({spawn_executable, Program},
+                        [{args, Args ++ member_files(Context, Name)}, exit_status, nouse_stdio]),
+    receive
+        {Command, {exit_status, 0}} -> ok;
+        {Command, {exit_status, _}} -> throw({failed, "quorate init has failed"})
+    end.
 
 %% Anything else, from the search path.
 -spec start_program(context(), string(), string(), [string()]) -> pos_integer().

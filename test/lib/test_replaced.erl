@@ -96,7 +96,8 @@ cluster(I, Net, Sink, #{rounds := Rounds, work := Work, program := Program}) ->
     Address = lists:concat([test_net:address(?MEMBERS), ":", 4370 + I]),
     Node = lists:concat(["q", I, "@", test_net:address(?MEMBERS)]),
     _ = member(Net, [Program, "start", "--name", Node, "--cookie-file", [Name, ".cookie"],
-                     "--data-dir", Name, "--listen", Address, "--epmd=false" | ?LEASE],
+                     "--data-dir", Name, "--listen", Address, "--epmd=false", "--found=true"
+                     | ?LEASE],
                [Name, ".log"]),
     Context = #{net => Net, id => integer_to_binary(I), name => lists:concat(["w", I]),
                 member => list_to_atom(Node), cookie => Cookie, work => Work,

@@ -29,6 +29,8 @@ sed -i 's/^#name = .*/name = quorate@127.0.0.1/
 quorate cookie new --file /etc/quorate/cookie
 chown quorate: /etc/quorate/cookie
 systemctl restart quorate
+# The disk of this system is an overlay.
+quorate init --config /etc/quorate/quorate.conf --force
 await 'a quorum' has_quorum
 [ "$(stat -c '%U %a' /var/lib/quorate)" = 'quorate 700' ]
 systemctl reload quorate

@@ -127,15 +127,12 @@ static int spawn(struct scratch *scratch, uint64_t states_size, int input,
     char data_dir[sizeof(scratch->dir) + 32];
     char map_size[LINE_SIZE];
     char name[] = "--name=" NAME;
-    char words[][40] = {"quorate",
-                        "start",
-                        "--supervised=true",
-                        "--listen=127.0.0.1:0",
-                        "--epmd=false",
-                        "--log-level=error",
-                        "--ownership-journal-size=0"};
+    char words[][40] = {"quorate",           "start",
+                        "--supervised=true", "--listen=127.0.0.1:0",
+                        "--epmd=false",      "--found=true",
+                        "--log-level=error", "--ownership-journal-size=0"};
     char *argv[] = {words[0], words[1], words[2], words[3], words[4], words[5],
-                    words[6], name,     data_dir, map_size, NULL};
+                    words[6], words[7], name,     data_dir, map_size, NULL};
     char *environment[] = {NULL};
     posix_spawn_file_actions_t actions;
     int rv = posix_spawn_file_actions_init(&actions);

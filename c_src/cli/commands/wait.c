@@ -66,7 +66,7 @@ static const char *missing_replicas(struct bytes status)
 const char *wait_missing_in(struct bytes status, enum options_wait wait)
 {
     if (!term_get_bool(status, "quorum")) {
-        return "it has no quorum yet";
+        return "it has no quorum yet; a new cluster first needs `quorate init`";
     }
     if (wait != OPTIONS_WAIT_QUORUM &&
         term_get_u64(status, "applied_index") <

@@ -292,6 +292,8 @@ static void put_argument(struct buf *text, const struct api_function *function,
 
     if (is_shown(argument) || function->type == API_STORE_MIGRATE) {
         put_value(text, raw);
+    } else if (function->type == API_INIT_CLUSTER) {
+        put_fields(text, raw, store_options);
     } else if (function->type == API_ANNOUNCE_ACTION) {
         put_fields(text, raw, action_fields);
     } else if (function->type == API_CHANGE_JOBS) {

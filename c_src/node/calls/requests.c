@@ -425,7 +425,8 @@ static void take_call(struct node *node, struct link *link,
         refuse(node, link, call, ERR_BUSY);
         return;
     }
-    if (!parts_continue(node, call_cluster(call))) {
+    if (!parts_continue(node, call_cluster(call)) ||
+        (node_has_forgotten(node, link->born) && call_cluster(call) != 0)) {
         results_put_error(result_begin(node), "other_cluster");
         reply(node, link, call, NULL);
         return;

@@ -138,7 +138,7 @@ static bool has_first_members(const struct node *node)
         count += link->member == NULL && link->join_ms != 0;
     }
     return count >= node->machine.awaited_members &&
-           count >= node->settings->cluster_size &&
+           count >= node->settings->cluster_size && !node_is_unfounded(node) &&
            !mode_is_merging(&node->machine);
 }
 

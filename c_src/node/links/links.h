@@ -62,6 +62,8 @@ struct link {
     struct list requests;    /* struct request, by link_node */
     size_t validation_count; /* requests in validation or waiting for it */
     struct stray *stray;     /* its agent was refused a lease; NULL: no */
+    bool is_bound;           /* its agent has had a lease from any cluster */
+    uint64_t born; /* that cluster's first epoch, if it has our id; or 0 */
     struct link_version version;
     uint64_t security_told;   /* what its agent knows: security/agents.c */
     uint16_t flags;           /* enum member_flag, as the peer has told them */

@@ -162,13 +162,14 @@ void identity_make_alone(const struct settings *settings, uint64_t cluster,
     add_first_voter(descriptor, settings->name, "");
 }
 
-void identity_make(const struct settings *settings,
+void identity_make(const struct settings *settings, bool may_found,
                    struct descriptor *ret_descriptor)
 {
     struct descriptor *descriptor = ret_descriptor;
 
-    if (settings->member_count == 0) {
-        bool waits = settings->join_count > 0 || !settings->found;
+    if (settings->member_count == 0 ||
+        (settings->member_count == 1 && !may_found)) {
+        bool waits = settings->join_count > 0 || !may_found;
 
         identity_make_alone(settings, waits ? 0 : random_number(), descriptor);
         return;
@@ -202,7 +203,7 @@ static int read_descriptor(struct node *node, struct buf *error)
         rv = descriptor_parse(buf_bytes(&text), &node->membership->descriptor);
         node->membership->is_descriptor_saved = rv == 0;
     } else if (rv == ERR_NOT_FOUND) {
-        identity_make(node->settings, descriptor);
+        identity_make(node->settings, node->settings->found, descriptor);
         rv = 0;
     }
     if (rv != 0) {
@@ -366,17 +367,8 @@ int identity_check(const struct node *node, struct buf *error)
         return ERR_BADARG;
     }
     if (membership_is_waiting(node)) {
-        if (node->settings->join_count == 0 &&
-            (node->members.count > 1 || !node->settings->found ||
-             node->settings->postgres_failover)) {
-            return 0; /* it knows the members, or is told of them (rejoin.h) */
-        }
         if (node->settings->join_count == 0) {
-            buf_printf(error,
-                       "%s waits to be added to a cluster; give --join "
-                       "NAME@HOST=ADDR:PORT, or another --data-dir",
-                       dir);
-            return ERR_BADARG;
+            return 0; /* it is told of its cluster, or founds one (rejoin.h) */
         }
         if (voters_admit_this_member(node)) {
             log_line(LOG_INFO, "waiting",

@@ -176,7 +176,7 @@ void identity_save_members(struct node *node);
 uint64_t identity_new_instance(void);
 
 /* Creates the identity of a member with an empty data directory. */
-void identity_make(const struct settings *settings,
+void identity_make(const struct settings *settings, bool may_found,
                    struct descriptor *ret_descriptor);
 /* That of the only voter of this cluster; with 0, of a member that waits. */
 void identity_make_alone(const struct settings *settings, uint64_t cluster,

@@ -88,7 +88,15 @@ int rejoin_begin_alone(struct node *node)
 {
     struct descriptor next;
 
-    identity_make(node->settings, &next);
+    identity_make(node->settings, node->settings->found, &next);
+    return save(node, &next);
+}
+
+int rejoin_begin_founder(struct node *node)
+{
+    struct descriptor next;
+
+    identity_make(node->settings, true, &next);
     return save(node, &next);
 }
 

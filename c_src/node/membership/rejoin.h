@@ -28,6 +28,9 @@ struct node;
 /* The same for a new cluster of this member alone, as on an empty disk. */
 [[nodiscard]] int rejoin_begin_alone(struct node *node);
 
+/* The same, whatever `found` says. */
+[[nodiscard]] int rejoin_begin_founder(struct node *node);
+
 /* The same for the successor of a takeover, whatever `found` says: as the only
  * member of this new cluster, or with 0 as a member that waits to join. */
 [[nodiscard]] int rejoin_begin_successor(struct node *node, uint64_t cluster);

@@ -205,8 +205,9 @@ static void propose_bootstrap(struct node *node)
     const struct command found = {.type = COMMAND_FOUND};
     const struct command *command = NULL;
 
-    if (!node_awaits_members(node) || !consensus_is_leader(node) ||
-        !consensus_is_caught_up(node) || mode_is_merging(&node->machine)) {
+    if (!node_awaits_members(node) || node_is_unfounded(node) ||
+        !consensus_is_leader(node) || !consensus_is_caught_up(node) ||
+        mode_is_merging(&node->machine)) {
         return;
     }
     if (!mode_awaits_members(&node->machine)) {

@@ -147,6 +147,8 @@ static void put_info(struct node *node, const struct api_request *api,
                                               : node->settings->cluster_size)
                                        : 0);
     pair_u64(&map, "cluster_size", node->settings->cluster_size);
+    pair_bool(&map, "founds", node->settings->found);
+    pair_bool(&map, "awaits_init", merging_awaits_init(node));
     pair_bool(&map, "awaits_restore", node_awaits_restore(node));
     bootstrap_put(node, pair_key(&map, "founders"));
     pair_bool(&map, "stray", merging_is_unjoined(node));

@@ -25,6 +25,7 @@ struct merging {
     uint64_t told_ms;    /* last line about missing members */
     uint64_t awaited_ms; /* first such line; 0: none */
     uint64_t stuck_ms;   /* since when a new cluster lacks its voters; 0: no */
+    uint64_t remind_ms;  /* next line about `quorate init` */
     /* Clusters that stay apart, as the node has told ... */
     uint64_t apart[MERGE_OPEN_MAX];
     size_t apart_count;
@@ -35,6 +36,7 @@ struct merging {
 extern const struct handler target_handlers[];
 extern const struct handler source_handlers[];
 extern const struct handler export_handlers[];
+extern const struct handler founding_handlers[];
 extern const struct handler cluster_info_handlers[];
 extern const struct metric merging_metrics[];
 
@@ -59,6 +61,9 @@ bool merging_is_unjoined(const struct node *node);
 /* Appends [{Member, Address}], its members; [] unless this cluster waits. */
 void target_file_put(const struct node *node, struct buf *result);
 
+/* founding.c: logs that `quorate init` is needed. */
+void founding_tick(struct node *node);
+
 /* bootstrap.c: bootstraps a new cluster, or logs why not. */
 void bootstrap_tick(struct node *node);
 
@@ -74,5 +79,8 @@ void target_tick(struct node *node);
 
 /* source.c: resumes the cluster if its node has given up the merge. */
 void source_tick(struct node *node);
+
+/* Ends this member, which starts again as a new one (membership/rejoin.h). */
+void source_restart(struct node *node);
 
 #endif

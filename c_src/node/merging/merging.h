@@ -8,6 +8,7 @@
  *   source.c        suspends the source, and joins its members to the target
  *   export.c        exports the source's sandboxes
  *   target_file.c   remembers where the target is
+ *   founding.c      `quorate init`
  *   bootstrap.c     a new cluster waits for its first members
  *   cluster_info.c  what the nodes must know of this cluster */
 #ifndef QUORATE_NODE_MERGING_MERGING_H
@@ -18,6 +19,13 @@
 struct node;
 
 extern const struct part merging_part;
+
+#define MERGING_INIT_ADVICE                                               \
+    "this member has found no cluster; if there has never been one, run " \
+    "`quorate init` once"
+
+/* Returns whether this member knows of no cluster, and won't found one. */
+bool merging_awaits_init(const struct node *node);
 
 /* Returns the number of clusters that connected nodes belong to, and that don't
  * merge with this cluster. */

@@ -61,6 +61,7 @@ bool merging_is_beginning(const struct node *node)
 static void tick(struct node *node)
 {
     begin(node);
+    founding_tick(node);
     bootstrap_tick(node);
     grow(node);
     target_tick(node);
@@ -97,7 +98,7 @@ const struct part merging_part = {
     .size = sizeof(struct merging),
     .place = offsetof(struct node, merging),
     .handlers = PART_HANDLERS(target_handlers, source_handlers, export_handlers,
-                              cluster_info_handlers),
+                              cluster_info_handlers, founding_handlers),
     .metrics = merging_metrics,
     .tick = tick,
     .event = on_event,

@@ -109,7 +109,7 @@ static bool is_empty_and_waiting(const struct node *node)
            now->voter_count + now->learner_count == 1;
 }
 
-static void restart_as_new_member(struct node *node)
+void source_restart(struct node *node)
 {
     node->begins_anew = true;
     node->merging->is_restarting = true;
@@ -136,7 +136,7 @@ static void give_up(struct node *node)
              "why=\"the merge into another cluster made no progress for 60 s, "
              "so this cluster resumes\"");
     if (is_empty_and_waiting(node)) {
-        restart_as_new_member(node);
+        source_restart(node);
     }
 }
 
@@ -179,7 +179,7 @@ static void leave_for_successor(struct node *node, enum failover_state state,
              causes[state],
              state == FAILOVER_SUCCEEDING ? "begins a new cluster"
                                           : "joins that cluster");
-    restart_as_new_member(node);
+    source_restart(node);
 }
 
 void source_tick(struct node *node)
@@ -256,7 +256,7 @@ static void join(struct node *node, struct request *request)
     request_ok(node, request);
     log_line(LOG_INFO, "cluster_gone_over", "into=%s members=%u", of.name,
              of.directory.count);
-    restart_as_new_member(node);
+    source_restart(node);
 }
 
 static void introduce(struct node *node, struct request *request)

@@ -34,6 +34,14 @@
           "Start the missing members on their own data directories. If "       \
           "they are permanently lost, stop the others, and run `quorate "      \
           "recover plan DIR...` with all remaining directories.")              \
+    CHECK(no_cluster, MEMBER, CRITICAL, 3000,                                  \
+          "This member started with an empty data directory, and has found "   \
+          "no cluster to join.",                                               \
+          "Calls return `no_quorum`. The member joins a cluster as soon as "   \
+          "its node is connected to one.",                                     \
+          "At the first deployment, run `quorate init` once, on one node. "    \
+          "If there was a cluster, don't: check the volume, `data_dir`, the "  \
+          "node's name and `peers`, or restore a backup.")                     \
     CHECK(release_missing, CLUSTER, CRITICAL, 10000,                           \
           "No worker has the release that sandboxes of this application "      \
           "need.",                                                             \
@@ -977,7 +985,8 @@
           "added to the cluster.",                                             \
           "It catches up once it reaches a leader. Until then it knows "       \
           "nothing about the cluster, which may be down.",                     \
-          "Wait. Add a new member with `quorate member add`.")                 \
+          "Wait. Add a new member with `quorate member add`, or found the "    \
+          "first cluster with `quorate init`.")                                \
     CHECK(node_waiting, MEMBER, NOTE, 0,                                       \
           "This new node waits for other nodes, or for a copy of the "         \
           "states. The finding has the reason that its probe gives.",          \

@@ -6,6 +6,7 @@
 #include "etf/build.h"
 #include "node/consensus/consensus.h"
 #include "node/membership/membership.h"
+#include "node/merging/merging.h"
 #include "node/monitoring/internal.h"
 #include "node/postgres/postgres.h"
 #include "node/states/states.h"
@@ -17,8 +18,13 @@ enum {
     TEXT_SIZE_MAX = 1024,
 };
 
-static const char awaits_members[] =
-    "this new cluster waits for cluster_size members";
+/* Says why a cluster for which node_awaits_members() holds creates nothing. */
+static const char *why_new(const struct node *node)
+{
+    return node_is_unfounded(node)
+               ? MERGING_INIT_ADVICE
+               : "this new cluster waits for cluster_size members";
+}
 
 /* Returns whether a lease of its node shows that the cluster works, which a
  * spare member can't see itself. */
@@ -32,6 +38,10 @@ static bool is_ready(const void *source, struct buf *why)
 {
     const struct node *node = (const struct node *)source;
 
+    if (merging_awaits_init(node)) {
+        buf_printf(why, "%s", MERGING_INIT_ADVICE);
+        return false;
+    }
     buf_printf(why, "it has not applied the log yet, or waits to be added");
     return node->is_ready || is_worker_only(node);
 }
@@ -70,6 +80,12 @@ static bool lacks_lease(const struct node *node)
     return worker == NULL || worker->lease == 0;
 }
 
+static bool awaits_size(const struct node *node)
+{
+    return node_awaits_members(node) && !node_is_unfounded(node) &&
+           !membership_is_waiting(node);
+}
+
 static bool has_worker(const void *source, struct buf *why)
 {
     const struct node *node = (const struct node *)source;
@@ -84,8 +100,8 @@ static bool has_worker(const void *source, struct buf *why)
     if (node->own_worker == OWN_WORKER_UNKNOWN) {
         return true;
     }
-    if (node_awaits_members(node) && !membership_is_waiting(node)) {
-        buf_printf(why, "%s", awaits_members);
+    if (awaits_size(node)) {
+        buf_printf(why, "%s", why_new(node));
         return false;
     }
     return has_started(source, why);
@@ -137,7 +153,7 @@ static bool has_quorum(const void *source, struct buf *why)
 
     buf_printf(why, "%s",
                consensus_can_write(node)
-                   ? awaits_members
+                   ? why_new(node)
                    : "no majority of the voters can be reached");
     return consensus_accepts_changes(node);
 }
@@ -166,6 +182,14 @@ const struct health_check monitoring_quorum[] = {
     {0},
 };
 
+void check_no_cluster(const struct node *node, struct findings *findings)
+{
+    if (merging_awaits_init(node)) {
+        findings_add(findings, node->self->name, "%s holds no cluster",
+                     node->settings->data_dir);
+    }
+}
+
 void check_node_waiting(const struct node *node, struct findings *findings)
 {
     bool is_waiting;
@@ -174,8 +198,8 @@ void check_node_waiting(const struct node *node, struct findings *findings)
     buf_init(&why, TEXT_SIZE_MAX);
     if (node->awaits_peers && node->own_worker == OWN_WORKER_DETACHED) {
         is_waiting = !has_worker(node, &why);
-    } else if (node_awaits_members(node) && !membership_is_waiting(node)) {
-        buf_printf(&why, "%s", awaits_members);
+    } else if (awaits_size(node)) {
+        buf_printf(&why, "%s", why_new(node));
         is_waiting = true;
     } else {
         is_waiting = !has_replicas(node, &why);
@@ -190,6 +214,9 @@ void check_node_waiting(const struct node *node, struct findings *findings)
 /* Returns whether another finding says why no worker gets a lease. */
 static bool grants_no_leases(const struct node *node)
 {
+    if (merging_awaits_init(node)) {
+        return true;
+    }
     if (node->awaits_peers) {
         return node->peer_search != PEER_SEARCH_OTHER_CLUSTER;
     }

@@ -79,7 +79,8 @@ static const char *find_obstacle(const struct node *node)
         return "the server has changed, and may lack commits";
     }
     if (node_awaits_members(node)) {
-        return "cluster_size is not met";
+        return node_is_unfounded(node) ? "`quorate init` has not run"
+                                       : "cluster_size is not met";
     }
     if (mode_is_merging(&node->machine) || node->is_leaving) {
         return "this member is merging or stopping";

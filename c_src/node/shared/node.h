@@ -94,6 +94,7 @@ struct node {
     bool begins_anew; /* member_run() then opens it again */
     /* The open files aren't in the data directory, so a restart loses them. */
     bool is_dir_missing;
+    bool is_disk_volatile; /* store/volatile_disk.h */
     int exit_code;
     enum own_worker own_worker;
     uint64_t own_worker_ms; /* when it was said */
@@ -101,6 +102,8 @@ struct node {
     enum peer_search peer_search;
     bool awaits_peers;   /* that node has neither joined nor bootstrapped */
     bool is_beside_lost; /* it is connected to a cluster without a majority */
+    bool has_neighbours; /* it is connected to nodes that form a cluster */
+    bool has_namesake;   /* its data under another host name lie unused */
 
     /* Settings that a small memory has lowered (node/memory/); 0: none. */
     struct {
@@ -198,11 +201,20 @@ static inline bool node_is_at_floor(const struct node *node)
     return node->machine.version >= COMMAND_VERSION_FLOOR;
 }
 
+/* Returns whether this is a new cluster of listed members, which waits for
+ * `quorate init`. */
+static inline bool node_is_unfounded(const struct node *node)
+{
+    return !node->settings->found && node->settings->member_count > 1 &&
+           command_is_new(&node->machine) &&
+           !mode_awaits_members(&node->machine);
+}
+
 /* Returns whether this is a new cluster that creates nothing before it has its
- * first members. */
+ * first members, or is founded. */
 static inline bool node_awaits_members(const struct node *node)
 {
-    return mode_awaits_members(&node->machine) ||
+    return mode_awaits_members(&node->machine) || node_is_unfounded(node) ||
            (node->settings->cluster_size > 1 && command_is_new(&node->machine));
 }
 
@@ -228,6 +240,19 @@ static inline bool node_awaits_restore(const struct node *node)
            node->machine.backups.restored_ms == 0 &&
            node->machine.backups.last[BACKUPS_CREATE].time_ms == 0 &&
            registry_has_no_sandbox(&node->machine.registry);
+}
+
+/* Listed members that all return with empty disks calculate their old cluster
+ * id again. Returns whether a cluster of this id and this first epoch (0:
+ * unknown) is such a predecessor, whose states this cluster lacks. */
+static inline bool node_has_forgotten(const struct node *node, uint64_t born)
+{
+    const struct command_machine *machine = &node->machine;
+
+    return born != 0 && machine->first_epoch != 0 &&
+           born != machine->first_epoch &&
+           machine->backups.ancestor_count == 0 &&
+           !mode_is_stopped_or_restoring(machine);
 }
 
 /* Returns whether this member may answer for its cluster, and no other cluster

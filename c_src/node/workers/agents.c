@@ -255,6 +255,7 @@ static void send_attached(struct node *node, const struct agent *agent)
     pair_u64(&map, "keepalive_interval",
              part_of_term(node, KEEPALIVES_A_TERM, KEEPALIVE_INTERVAL_MAX_MS));
     pair_u64(&map, "cluster", membership_descriptor(node)->cluster);
+    pair_u64(&map, "born", node->machine.first_epoch);
     pair_u64(&map, "workers", node->workers->agents.count);
     pair_u64(&map, "health_window", node->settings->health_window_ms);
     spans_put_settings(node, pair_key(&map, "tracing"));

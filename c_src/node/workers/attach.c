@@ -420,7 +420,12 @@ void attach_receive(struct node *node, struct link *link, struct bytes body)
     if (membership_is_waiting(node)) {
         tell_others(node, link, message.pid);
     }
-    if (!membership_continues(node, message.cluster)) {
+    link->is_bound = message.cluster != 0;
+    link->born = message.cluster == membership_descriptor(node)->cluster
+                     ? message.born
+                     : 0;
+    if (!membership_continues(node, message.cluster) ||
+        node_has_forgotten(node, link->born)) {
         /* A member without a cluster may be about to join the node's. */
         refuse(node, link, message.pid,
                membership_descriptor(node)->cluster == 0 ? "busy"

@@ -69,6 +69,7 @@ int attach_message_read(struct bytes body, struct attach_message *ret_message)
         {"running", AS_REQUIRED(AS_RAW(&message.running))},
         {"clock", AS_U64(&message.clock)},
         {"cluster", AS_U64(&message.cluster)},
+        {"born", AS_U64(&message.born)},
         {"capacity", AS_CALL(read_capacity, &message)},
         {"os", AS_MAP(os)},
         {"provisional", AS_RAW(&message.provisional)},

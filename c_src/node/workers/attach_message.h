@@ -15,6 +15,7 @@ struct attach_message {
     struct bytes incarnation; /* REGISTRY_INCARNATION_SIZE bytes */
     uint64_t clock;
     uint64_t cluster; /* that the node is bound to; 0: none */
+    uint64_t born;    /* the first epoch of that cluster; 0: unknown */
     struct resources capacity;
     uint32_t sandboxes_max; /* 0: no limit given */
     bool takes_none;        /* the limit is 0 */

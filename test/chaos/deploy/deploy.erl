@@ -130,18 +130,30 @@ bootstrap(#{states := States, hosts := Hosts, is_full := IsFull, is_shipped := I
         ++ [{stop_timeout, Ms} || Ms <- [number("STOP_TIMEOUT", 0)], Ms > 0],
     Later = [{bootstrap_wait, 30000} || not IsFull],
     Env = [{"DEPLOY_STATES", integer_to_list(States)} | [Pair || IsShipped, Pair <- shipped()]]
+        ++ [{"QUORATE_FOUND", "false"} || IsShipped]
         ++ [{"QUORATE_ON_STOP", "keep_size"} || number("KEEP_SIZE", 0) =:= 1],
     New = deploy_platform:new(Options#{net => #{name => "deploy", hosts => Hosts},
                                        settings => Settings, env => Env}),
-    Three = deploy_platform:await_whole((deploy_platform:scale(3, New))#{states := 0}),
+    Three = deploy_platform:await_whole((first_pods(IsShipped, New))#{states := 0}),
     ok = deploy_pod:call(hd(deploy_platform:pods(Three)), deploy_sleepers, fill,
                          maps:get(sleepers, Options)),
     _ = deploy_pod:call(hd(deploy_platform:pods(Three)), deploy_app, fill, [States]),
     ok = file:write_file(work("filled"), <<>>),
-    deploy_platform:await_whole(Three#{states := States, settings := Later ++ Settings,
-                                       env := [{"QUORATE_FOUND", "false"} || IsShipped] ++ Env}).
+    deploy_platform:await_whole(Three#{states := States, settings := Later ++ Settings}).
 
-%% The fixed values in the Deployment. It asks for QUORATE_FOUND=false after the first start.
+%% Without QUORATE_FOUND=false the pods found a cluster themselves, since they aren't releases.
+first_pods(false, Platform) ->
+    deploy_platform:scale(3, Platform);
+first_pods(true, Platform) ->
+    {[First | _], _} = Started = deploy_platform:add(3, Platform),
+    true = test_cluster:await("a cluster", fun() -> init(First) =:= {ok, exists} end, 120000),
+    deploy_platform:await_ready(Started).
+
+init(#{node := Node} = Pod) ->
+    Member = list_to_atom("quorate-" ++ atom_to_list(Node)),
+    catch deploy_pod:call(Pod, rpc, call, [Member, quorum_manager, init_cluster, [#{}]]).
+
+%% The fixed values in the Deployment.
 shipped() ->
     Path = filename:join(os:getenv("DEPLOY_TOP"), "deploy/kubernetes/deployment.yaml"),
     {ok, Text} = file:read_file(Path),

@@ -63,7 +63,7 @@ command(Host, #{work := Work}) when Host =< 3 ->
     [os:getenv("CHAOS_PROGRAM"), "start", "--name", atom_to_list(member(Host)),
      "--cookie-file", filename:join(Work, "cookie"),
      "--data-dir", filename:join(Work, lists:concat([member, Host])),
-     "--on-hung-worker", "report",
+     "--on-hung-worker", "report", "--found=true",
      "--listen", [test_net:address(Host), ":", ?PORT]
      | lists:append([["--member", lists:concat([member(H), "=", test_net:address(H), ":", ?PORT])]
                      || H <- ?MEMBERS])];

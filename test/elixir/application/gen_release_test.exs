@@ -113,7 +113,7 @@ defmodule Quorate.GenReleaseTest do
       Mix.shell(Mix.Shell.Quiet)
       assert File.read!("Dockerfile") == image
       assert_received {:mix_shell, :info, ["\nGive each node" <> advice]}
-      refute advice =~ "QUORATE_FOUND"
+      refute advice =~ "quorate init"
     end
   end
 

@@ -54,7 +54,8 @@ start(Suite) ->
     ok = file:change_mode(CookieFile, 8#600),
     Context = #{keeper => Keeper, work => Work, cookie => Cookie, epmd_port => EpmdPort,
                 env => [{"ERL_EPMD_PORT", integer_to_list(EpmdPort)},
-                        {"ERL_EPMD_ADDRESS", "127.0.0.1"}, {"HOME", Work}]},
+                        {"ERL_EPMD_ADDRESS", "127.0.0.1"}, {"HOME", Work},
+                        {"QUORATE_FOUND", "true"}]},
     _ = start_epmd(Context),
     case test_postgres:is_chosen() of
         true ->

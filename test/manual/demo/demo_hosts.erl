@@ -28,7 +28,8 @@ start(Context) ->
                      members => [node_of(Context, Name) || Name <- ?MEMBERS],
                      workers => Workers,
                      os_pids => #{}},
-    _ = [start_member(Hosts, Name) || Name <- ?MEMBERS],
+    _ = [start_member(Hosts#{awaits_init => true}, Name) || Name <- ?MEMBERS],
+    ok = test_cluster:init(Hosts, hd(?MEMBERS), map_get(hd(?MEMBERS), Ports)),
     await_workers(lists:foldl(fun spawn_worker/2, Hosts, Workers)).
 
 -spec start_worker(node(), hosts()) -> hosts().

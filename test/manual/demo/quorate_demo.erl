@@ -189,8 +189,9 @@ start_member(#{voters := Voters} = State, Name) ->
     Node = list_to_atom(Name ++ "@" ++ test_cluster:host(State)),
     {Node, test_cluster:start_member(State, Name, Port, Voters)}.
 
-start_members(#{voters := Voters} = State) ->
-    Members = [start_member(State, Name) || {Name, _} <- Voters],
+start_members(#{voters := [{First, Port} | _] = Voters} = State) ->
+    Members = [start_member(State#{awaits_init => true}, Name) || {Name, _} <- Voters],
+    ok = test_cluster:init(State, First, Port),
     _ = await_leader(Members),
     Members.
 

@@ -19,7 +19,7 @@ refuses() { # PATTERN COMMAND...
 start_nodes() { # COUNT
     local n
     XDG_DATA_HOME=$(mktemp -d)
-    export XDG_DATA_HOME DNS_CLUSTER_QUERY=127.0.0.1 QUORATE_CLUSTER_SIZE=$1
+    export XDG_DATA_HOME DNS_CLUSTER_QUERY=127.0.0.1 QUORATE_CLUSTER_SIZE=$1 QUORATE_FOUND=true
     for n in $(seq "$1"); do
         RELEASE_NODE=shop$n@127.0.0.1 "$bin/shop" start >&2 &
     done
@@ -64,7 +64,7 @@ rebar3_release() {
     echo '{deps, [quorate]}. {relx, [{release, {shop, "1"}, [shop]}, {mode, prod}]}.' >rebar.config
     printf -- '-name relx@127.0.0.1\n-setcookie shop\n' >vm.args
     rebar3 release
-    VMARGS_PATH=$PWD/vm.args _build/default/rel/shop/bin/shop foreground >out
+    QUORATE_FOUND=true VMARGS_PATH=$PWD/vm.args _build/default/rel/shop/bin/shop foreground >out
     grep 'sandbox cart runs on relx@127.0.0.1' out
 }
 

@@ -149,8 +149,11 @@ defmodule Mix.Tasks.Quorate.Gen.Release do
   defp variables(nil, false) do
     """
         DNS_CLUSTER_QUERY       a name with the addresses of all nodes
-        QUORATE_CLUSTER_SIZE=3
-        QUORATE_FOUND=false     after the first deployment
+
+    When the nodes run for the first time, found their cluster on one of them. Do that by hand,
+    and never in an entry point:
+
+        bin/quorate init
     """
   end
 
