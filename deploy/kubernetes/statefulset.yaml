@@ -30,6 +30,7 @@ kind: StatefulSet
 metadata:
   name: app
 spec:
+  # Before you scale below three pods, read docs/operations/scaling.md.
   replicas: 3
   serviceName: app-nodes
   # No pod is ready before a majority runs, so pods must not wait for each other.
@@ -119,11 +120,6 @@ spec:
             # The volumes keep the states, so a new pod need not wait for a copy.
             - name: QUORATE_AWAIT_REPLICAS
               value: "false"
-            # Pods that stop in turn keep their votes, so no write ever depends on one volume.
-            # Remove this before you scale below three pods, or go back to Quorate 0.8.0
-            # (docs/operations/members.md).
-            - name: QUORATE_ON_STOP
-              value: "keep_size"
             # Empty unless Kubernetes copies this label from the machine to its pods
             # (by default from version 1.35). Then only the machine counts.
             - name: QUORATE_ZONE

@@ -99,7 +99,8 @@ remedy() ->
 sizes(#{cluster_size := Ours} = Mine, Neighbours) ->
     [{warning, format("cluster_size is ~b here and ~b at ~ts; give all nodes the same one. ~ts",
                       [Ours, Theirs, Member, in_force(Mine)])}
-     || {Member, #{cluster_size := Theirs}} <- Neighbours, is_integer(Theirs), Theirs =/= Ours];
+     || {Member, #{cluster_size := Theirs}} <- Neighbours, is_integer(Theirs),
+        max(1, Theirs) =/= max(1, Ours)];
 sizes(#{}, _) ->
     [].
 

@@ -35,7 +35,7 @@ hidden() ->
 defaults(true, _) ->
     [];
 defaults(false, Environment) ->
-    [Default || {Name, _} = Default <- [{"QUORATE_FOUND", "true"}],
+    [Default || {Name, _} = Default <- [{"QUORATE_FOUND", "true"}, {"QUORATE_CLUSTER_SIZE", "1"}],
                 string:trim(proplists:get_value(Name, Environment, "")) =:= ""].
 
 %% Internals

@@ -126,9 +126,27 @@ int leaving_receive(struct node *node, struct link *link, struct bytes content)
     return 0;
 }
 
+bool membership_may_be_small(const struct node *node)
+{
+    return node->settings->cluster_size == 1 ||
+           node->settings->cluster_size == 2;
+}
+
+/* A member with a disk is expected back. If the others shrank the cluster, the
+ * last one would acknowledge writes alone, and the other disks couldn't serve
+ * without it. A volatile disk would take the majority with it instead. */
+static enum settings_on_stop how_to_stop(const struct node *node)
+{
+    return node->settings->on_stop == SETTINGS_STOP_AUTO &&
+                   !node->is_disk_volatile && !leaving_may_shrink(node) &&
+                   !membership_may_be_small(node)
+               ? SETTINGS_STOP_KEEP_SIZE
+               : node->settings->on_stop;
+}
+
 void membership_announce_stop(struct node *node, bool is_graceful)
 {
-    enum settings_on_stop how = node->settings->on_stop;
+    enum settings_on_stop how = how_to_stop(node);
     unsigned flags = node->self->flags | MEMBER_STOPPING;
 
     if (voters_are_chosen(node) && !mode_is_merging(&node->machine)) {

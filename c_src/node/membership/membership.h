@@ -86,6 +86,9 @@ uint32_t membership_missing_voters(const struct node *node);
  * separated by commas. The caller closes it. */
 void membership_list_missing(const struct node *node, struct buf *ret_names);
 
+/* Returns whether the user has chosen a cluster of fewer than three. */
+bool membership_may_be_small(const struct node *node);
+
 /* Tells the other members that this member is about to exit. By `on_stop` the
  * leader then hands over its vote and replicas; `is_graceful` is false after a
  * crash of its node. */

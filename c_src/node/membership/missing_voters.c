@@ -47,7 +47,10 @@ static const char *advice(const struct node *node)
                "does, `quorate health` says why";
     }
     return "start these members on their own data directories, since an empty "
-           "one has no vote; if the cluster has replaced them and this member, "
+           "one has no vote; to run fewer nodes, start them once more, and "
+           "stop "
+           "them with cluster_size 1; if the cluster has replaced them and "
+           "this member, "
            "start this one with an empty --data-dir and --join; if the "
            "majority "
            "is lost, stop all members and run `quorate recover plan DIR...` "

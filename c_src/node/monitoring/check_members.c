@@ -94,17 +94,28 @@ void check_no_quorum(const struct node *node, struct findings *findings)
     buf_close(&names);
 }
 
+static bool is_small_on_purpose(const struct node *node)
+{
+    return membership_may_be_small(node) || node->settings->voters == 1 ||
+           node->settings->postgres_failover;
+}
+
 void check_no_failure_tolerance(const struct node *node,
                                 struct findings *findings)
 {
     uint32_t count = consensus_membership(node)->voter_count;
     uint32_t there = count_voters(node);
+    uint32_t expected = count_expected_voters(node);
     const struct member *failing = find_failing_voter(node);
 
-    if (!consensus_can_write(node) || count_expected_voters(node) <= 2) {
+    if (!consensus_can_write(node) || expected < 2 ||
+        (expected == 2 && is_small_on_purpose(node))) {
         return;
     }
-    if (there <= count / 2 + 1) {
+    if (count == 2) {
+        findings_add(findings, THE_CLUSTER, "%s",
+                     "there are two voters, and both are needed; add a third");
+    } else if (there <= count / 2 + 1) {
         findings_add(findings, THE_CLUSTER, "%u of %u voters are reachable",
                      (unsigned)there, (unsigned)count);
     } else if (partitions_failure_tolerance(node) == 0 && failing != NULL) {
@@ -163,8 +174,10 @@ void check_one_copy_left(const struct node *node, struct findings *findings)
             ? members_by_id(&node->members, membership->voters[0])
             : NULL;
 
-    if (voter != NULL && membership_missing_voters(node) > 0 &&
-        node->machine.outgoing.has_grown &&
+    if (is_small_on_purpose(node)) {
+        findings_as_notes(findings);
+    }
+    if (voter != NULL && node->machine.outgoing.has_grown &&
         replica_sets_have_members(&node->machine.registry.replica_sets)) {
         findings_add(findings, voter->name, "%s",
                      "one copy of each state is left, on its disk");

@@ -31,9 +31,11 @@
           "Calls return `no_quorum`. Workers stop their sandboxes when their " \
           "lease expires, except in mode `available`. Service resumes "        \
           "automatically once there is a majority.",                           \
-          "Start the missing members on their own data directories. If "       \
-          "they are permanently lost, stop the others, and run `quorate "      \
-          "recover plan DIR...` with all remaining directories.")              \
+          "Start the missing members on their own data directories. To "       \
+          "scale below three nodes, set `cluster_size` to 1 before you stop "  \
+          "them again. If they are permanently lost, stop the others, and "    \
+          "run `quorate recover plan DIR...` with all remaining "              \
+          "directories.")                                                      \
     CHECK(no_cluster, MEMBER, CRITICAL, 3000,                                  \
           "This member started with an empty data directory, and has found "   \
           "no cluster to join.",                                               \
@@ -168,7 +170,8 @@
           "more member.",                                                      \
           "The cluster keeps working.",                                        \
           "Bring back the missing members, or repair the named store, "        \
-          "before any other work on the cluster.")                             \
+          "before any other work on the cluster. If you want only two "        \
+          "voters, set `cluster_size` to 2.")                                  \
     CHECK(clusters_apart, MEMBER, CRITICAL, 0,                                 \
           "Connected nodes belong to another cluster: both clusters have "     \
           "several voters, or their merge has not completed after 15 s. "      \
@@ -198,12 +201,12 @@
           "member can stop a cluster of one or two.",                          \
           "New members become voters automatically after `replace_well_ms`.",  \
           "Start more members: three voters tolerate one failure.")            \
-    CHECK(one_copy_left, CLUSTER, NOTE, 0,                                     \
+    CHECK(one_copy_left, CLUSTER, WARNING, 0,                                  \
           "This member is the only voter that is left, so writes are "         \
           "acknowledged with one copy. They are lost if its disk is.",         \
           "The states are copied again once three members run.",               \
-          "Keep this disk, and start the other nodes. With persistent "        \
-          "disks, set `on_stop` to `keep_size`.")                              \
+          "Keep this disk, and start the other nodes. If you want so few, "    \
+          "set `cluster_size` to 1, which makes this a note.")                 \
     CHECK(zone_has_majority, CLUSTER, WARNING, 2000,                           \
           "The loss of this zone would leave no majority of the voters, or "   \
           "of the replicas of some states.",                                   \

@@ -1,5 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% Releases and standalone members with default settings: only `quorate init' founds their cluster.
+%% Releases and standalone members with default settings: only `quorate init' founds their cluster,
+%% and with disks it keeps its size.
 -module(production_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
@@ -13,7 +14,8 @@ suite() ->
 all() ->
     [nodes_wait_for_init_and_never_restart_empty, init_refuses_beside_earlier_data,
      init_refuses_a_lone_volatile_disk, a_node_outlives_its_directory,
-     listed_members_wait_for_init, a_waiting_directory_follows_new_settings].
+     listed_members_wait_for_init, a_waiting_directory_follows_new_settings,
+     disks_keep_the_size, health_warns_of_a_size_that_nobody_chose].
 
 init_per_suite(Config) ->
     #{env := Env} = Context = quorate_ct:start(production),
@@ -86,9 +88,11 @@ listed_members_wait_for_init(Config) ->
     Context = ?config(context, Config),
     Names = ["q1", "q2", "q3"],
     Voters = lists:zip(Names, quorate_ct:free_ports(3)),
-    [Q1, Q2, Q3] = Members = [quorate_ct:member(Context, Name, Voters, []) || Name <- Names],
+    [Q1, Q2, Q3] = Members = [quorate_ct:member(Context, Each, Voters, []) || Each <- Names],
     _ = [quorate_ct:start_member(Context, Member) || Member <- [Q1, Q2]],
-    await(refused, fun() -> says(cli(Config, Q1, ["init", "--timeout", "1"]), "members_missing") end),
+    await(refused, fun() ->
+        says(cli(Config, Q1, ["init", "--timeout", "1"]), "members_missing")
+    end),
     _ = quorate_ct:start_member(Context, Q3),
     Worker = quorate_ct:worker(Context, "worker", Members, #{}),
     ok = waits(Config, Worker, Q2),
@@ -108,7 +112,8 @@ listed_members_wait_for_init(Config) ->
     _ = create(New, other),
     await(bound, fun() -> call(Worker, quorate, sandboxes, []) =:= {error, no_member} end),
     ?assertMatch({error, _}, call(Worker, quorate, ensure_sandbox, [Id, ct_counter:spec()])),
-    ?assertEqual([maps:get(node, New)], [Name || #{name := Name} <- call(New, quorate, workers, [])]),
+    #{node := Name} = New,
+    ?assertMatch([#{name := Name}], call(New, quorate, workers, [])),
     ok = replace_disks(Context, Members, fun(Dir) ->
         ok = file:del_dir_r(Dir),
         file:rename(Dir ++ "-unmounted", Dir)
@@ -125,6 +130,46 @@ a_waiting_directory_follows_new_settings(Config) ->
          _ = quorate_ct:start_member(Context, Member#{args := [Setting]}),
          quorate_ct:await_leader(Client, [Member])
      end || {Name, Setting} <- [{"s1", "--found=true"}, {"s2", "--await-restore=true"}]].
+
+%% The nodes stop in turn, and the last disk is lost.
+disks_keep_the_size(Config) ->
+    #{work := Work} = ?config(context, Config),
+    case lists:member(os:cmd("stat -f -c %T " ++ Work), ["overlayfs\n", "tmpfs\n", "ramfs\n"]) of
+        true -> {skip, "TMPDIR is on a volatile disk"};
+        false -> stop_in_turn(Config, ["d1", "d2", "d3"])
+    end.
+
+stop_in_turn(Config, Names) ->
+    [A, B, C] = Nodes = [release(Config, Name, [{peers, ["127.0.0.1"]}]) || Name <- Names],
+    {0, _, _} = cli(Config, A, ["init"]),
+    await_one(Nodes),
+    Box = create(A, account),
+    {0, _, _} = cli(Config, A, ["wait", "--for", "tolerance"]),
+    [ok = ct_fleet:stop([Node]) || Node <- [A, B]],
+    await(no_quorum, fun() -> says(cli(Config, C, ["health"]), "`cluster_size`") end),
+    ?assertNot(call(C, quorate, has_quorum, [])),
+    ok = quorate_ct:end_all(?config(context, Config)),
+    [Again, _] = [release(Config, Name, [{peers, ["127.0.0.1"]}]) || Name <- ["d1", "d2"]],
+    kept(Again, Box).
+
+health_warns_of_a_size_that_nobody_chose(Config) ->
+    Context = ?config(context, Config),
+    [A, #{node := B}, #{node := C}] = quorate_ct:members(Context, ["h1", "h2", "h3"]),
+    {0, _, _} = cli(Config, A, ["init"]),
+    _ = create(quorate_ct:worker(Context, "watcher", [A], #{}), account),
+    Warns = fun(Check) ->
+        await(Check, fun() ->
+            {Verdict, _, _} = Health = cli(Config, A, ["health"]),
+            Verdict =:= 1 andalso says(Health, Check)
+        end)
+    end,
+    lists:foreach(fun({Removed, Check}) ->
+        {0, _, _} = cli(Config, A, ["member", "remove", atom_to_list(Removed)]),
+        Warns(Check)
+    end, [{C, "two voters"}, {B, "one_copy_left"}]),
+    0 = quorate_ct:stop_member(Context, A, "TERM"),
+    _ = quorate_ct:start_member(Context, A#{args := ["--cluster-size=1" | map_get(args, A)]}),
+    await(chosen, fun() -> element(1, cli(Config, A, ["health"])) =:= 0 end).
 
 %% Internals
 

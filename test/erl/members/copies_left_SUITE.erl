@@ -19,7 +19,7 @@ suite() ->
 
 all() ->
     [keep_size_survives_the_loss_of_the_last_disk, keep_size_hands_over_to_a_standby,
-     a_note_says_that_one_copy_is_left, a_note_says_what_a_new_node_waits_for,
+     a_warning_says_that_one_copy_is_left, a_note_says_what_a_new_node_waits_for,
      a_voter_with_a_full_store_is_not_counted, an_expected_node_is_missed].
 
 init_per_testcase(_, Config) ->
@@ -51,13 +51,13 @@ keep_size_hands_over_to_a_standby(Config) ->
     ok = ct_fleet:kept(C, ?STATES),
     ?awaitMatch([{_, voter, false}, {_, voter, true}, {_, voter, true}], ct_fleet:standings(D)).
 
-a_note_says_that_one_copy_is_left(Config) ->
+a_warning_says_that_one_copy_is_left(Config) ->
     Context = ?config(context, Config),
     [A, B, C] = form(Context, [{cluster_size, 3}]),
     ok = ct_fleet:stop([A]),
-    ?assertEqual([], details(C, notes, one_copy_left)),
+    ?assertEqual([], details(C, findings, one_copy_left)),
     ok = ct_fleet:stop([B]),
-    ?assertMatch([<<"one copy", _/binary>>], details(C, notes, one_copy_left)).
+    ?assertMatch([<<"one copy", _/binary>>], details(C, findings, one_copy_left)).
 
 a_note_says_what_a_new_node_waits_for(Config) ->
     Context = ?config(context, Config),

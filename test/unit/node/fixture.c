@@ -79,6 +79,7 @@ static void set_member(struct fixture *f, size_t member)
     fixture_set(f, member, "listen", text);
     fixture_set(f, member, "epmd", "false");
     fixture_set(f, member, "found", "true");
+    fixture_set(f, member, "cluster_size", "1");
     fixture_set(f, member, "log_level",
                 getenv("QUORATE_TEST_LOG") != NULL ? "debug" : "error");
     fixture_set(f, member, "state_map_size", "16MiB");
