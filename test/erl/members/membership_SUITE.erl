@@ -374,10 +374,11 @@ directory_of_another_start(Config) ->
     [First] = founders(Config, ["1"]),
     New = joiner(Config, "2", [First]),
     true = logs(Config, New, <<"event=cluster_found">>),
-    %% One that waits still has to be told for whom.
+    %% Without --join, it waits like any member on an empty disk.
     quorate_ct:kill_member(Context, New),
-    {78, Waiting} = quorate_ct:failed_start(Context, New#{args := []}),
-    ?assertMatch({_, _}, binary:match(Waiting, <<"waits to be added to a cluster; give">>)),
+    _ = quorate_ct:start_member(Context, New#{args := ["--found=false"]}),
+    true = logs(Config, New, <<"event=no_cluster">>),
+    quorate_ct:kill_member(Context, New),
     _ = quorate_ct:start_member(Context, New),
     {ok, _} = add(Config, First, New),
     quorate_ct:kill_member(Context, First),
