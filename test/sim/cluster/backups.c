@@ -355,6 +355,7 @@ static void replace_cluster(void)
     {
         worker_crash(host, 0);
     }
+    founding_init();
     while (!is_of_the_newest_version(members_leader())) {
         world_tick();
     }

@@ -162,11 +162,17 @@ try removal_misses_an_ended_link 'signal|assert' node/membership/directory.c \
     node/membership/directory.c 'ensure(links_pointing_to(node, member) == NULL);' ''
 
 # Each pin below only selects seeds that have the feature.
-pins='is_automatic=1 on_stop=0 members=3 workers=0 stop=30 orphan=30'
+pins='is_automatic=1 on_stop=0 durable_disks=0 members=3 workers=0 stop=30 orphan=30'
 try leaver_ignores_a_crashed_node 'leaver takes a state along' node/shutdown.c \
     '!member_stays(member) &&' '!member->is_up && (member->flags & MEMBER_STOPPING) == 0 &&'
 try leaver_without_its_log_is_silent 'leaver takes a state along' node/shutdown.c \
     '!states_store_is_empty(node)' false
+pins='is_automatic=1 on_stop=0 durable_disks=1 members=3 stop=50 remove_member=0 recover=0 restore=0'
+try disks_shrink_the_cluster 'cluster with disks shrinks' node/membership/leaving.c \
+    '!node->is_disk_volatile &&' 'false &&'
+pins='is_automatic=0 inits=1 members=3'
+try listed_members_found_themselves 'founded without init' node/merging/part.c \
+    '!node_awaits_members(node));' 'true);'
 pins='workers=4'
 unserved="$unhealed|unsettled|lease"
 # A worker that is told of the move attaches again, which would hide this bug.
@@ -221,7 +227,7 @@ try entries_keep_failing health store/state/entry_db.c \
 pins='old_files=10 is_automatic=1 replace_after_ms=2000'
 try outdated_member_is_left_out 'stuck operator' node/membership/dropped.c \
     'if ((node->membership->is_outdated ||' 'if (false && ('
-pins='rf=1 is_automatic=1 on_stop=0 members=5 workers=0 remove_member=30 stop=30'
+pins='rf=1 is_automatic=1 on_stop=0 durable_disks=0 members=5 workers=0 remove_member=30 stop=30'
 try removal_misses_a_move "$unhealed|$lost" node/membership/replicas.c \
     ' + count_coming(node, id)' ''
 
