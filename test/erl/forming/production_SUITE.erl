@@ -79,7 +79,7 @@ a_node_outlives_its_directory(Config) ->
     ok = waits(Config, Node),
     {78, <<>>, Refusal} = init(Config, Node),
     has(Refusal, "worker_has_cluster"),
-    ok = file:del_dir_r(Dir),
+    ok = file:rename(Dir, Dir ++ "-empty"),
     ok = file:rename(Dir ++ "-unmounted", Dir),
     ok = ct_nodes:kill_member(Node),
     kept(Node, Box).
@@ -146,7 +146,7 @@ stop_in_turn(Config, Names) ->
     Box = create(A, account),
     {0, _, _} = cli(Config, A, ["wait", "--for", "tolerance"]),
     [ok = ct_fleet:stop([Node]) || Node <- [A, B]],
-    await(no_quorum, fun() -> says(cli(Config, C, ["health"]), "`cluster_size`") end),
+    await(no_quorum, fun() -> says(cli(Config, C, ["health"]), "cluster_size") end),
     ?assertNot(call(C, quorate, has_quorum, [])),
     ok = quorate_ct:end_all(?config(context, Config)),
     [Again, _] = [release(Config, Name, [{peers, ["127.0.0.1"]}]) || Name <- ["d1", "d2"]],
