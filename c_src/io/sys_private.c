@@ -28,6 +28,7 @@ static bool is_ours(const char *name)
                                         "host.new",
                                         "hold_version",
                                         "awaits_peers",
+                                        "project",
                                         "progress",
                                         "probe",
                                         "log",

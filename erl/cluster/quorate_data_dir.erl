@@ -5,8 +5,8 @@
 %%
 %% The default directory contains the name of this node. If nodes get new names, for example
 %% with each container, the data stay in a directory that is no longer used. The log then has
-%% a warning. Two projects whose nodes have the same name share the directory, so each start logs
-%% whether it has found data.
+%% a warning. Under Mix and rebar3 it also belongs to the first project that uses it
+%% (quorate_project_dir).
 %%
 %% Tests start without data, in a temporary directory. A test run ends abruptly, so the next
 %% run removes the directory.
@@ -21,7 +21,7 @@
 default(Node) ->
     case is_mix_test() of
         true -> temporary();
-        false -> filename:join(user_dir(), atom_to_list(Node))
+        false -> quorate_project_dir:choose(filename:join(user_dir(), atom_to_list(Node)))
     end.
 
 %% @doc Returns the temporary directory of this virtual machine.
@@ -38,7 +38,7 @@ local(temporary) ->
 local(default) ->
     case is_mix_test() of
         true -> local(temporary);
-        false -> {durable, filename:join([user_dir(), "local", local_name(node())])}
+        false -> {durable, local_dir(node())}
     end;
 local(Dir) ->
     {durable, filename:join(Dir, "local")}.
@@ -57,7 +57,9 @@ why_unknown(Reason) ->
 prepare(Dir, Member) ->
     try {temporary(), default(node())} of
         {Dir, _} -> remove_ended(filename:dirname(Dir));
-        {_, Dir} -> ok = log_use(Dir, default), warn(Dir, atom_to_binary(Member));
+        {_, Dir} ->
+            ok = log_use(Dir, quorate_project_dir:claim(Dir)),
+            warn(Dir, atom_to_binary(Member));
         _ -> log_use(Dir, chosen)
     catch
         error:_ -> log_use(Dir, chosen) % The user has no directory.
@@ -136,35 +138,18 @@ user_dir() ->
     end.
 
 %% An application of an umbrella keeps a directory of its own while that has data.
-local_name(nonode@nohost) ->
+local_dir(nonode@nohost) ->
     {ok, Cwd} = file:get_cwd(),
-    Own = project_name(Cwd),
-    case filelib:wildcard("{*.sandbox,config}", filename:join([user_dir(), "local", Own])) of
-        [] -> project_name(project_root(Cwd));
+    Own = filename:join([user_dir(), "local", quorate_project_dir:name(Cwd)]),
+    case filelib:wildcard("{*.sandbox,config}", Own) of
+        [] -> filename:join(filename:dirname(Own),
+                            quorate_project_dir:name(quorate_project_dir:root()));
         _ -> Own
     end;
-local_name(Node) ->
-    atom_to_list(Node).
-
-project_name(Dir) ->
-    filename:basename(Dir) ++ "-" ++ integer_to_list(erlang:phash2(Dir, 1 bsl 32), 36).
-
-%% The applications of an umbrella share its build directory.
-project_root(Cwd) ->
-    Root = filename:dirname(filename:dirname(Cwd)),
-    case quorate_mode:runs_mix()
-        andalso filelib:is_regular(filename:join(Root, "mix.exs"))
-        andalso builds_in_umbrella() of
-        true -> Root;
-        false -> Cwd
-    end.
-
-builds_in_umbrella() ->
-    Project = 'Elixir.Mix.Project',
-    case proplists:get_value(build_path, apply(Project, config, [])) of
-        <<"../../", _/binary>> -> true;
-        _ -> false
-    end.
+local_dir(Node) ->
+    Dir = quorate_project_dir:choose(filename:join([user_dir(), "local", atom_to_list(Node)])),
+    _ = quorate_project_dir:claim(Dir),
+    Dir.
 
 is_mix_test() ->
     Mix = 'Elixir.Mix',
@@ -202,13 +187,13 @@ log_use(Dir, Origin) ->
     case {owner(Dir), Origin} of
         {none, _} ->
             logger:info("quorate: using the data directory ~ts, which is new", [Dir]);
-        {{ok, _}, chosen} ->
+        {{ok, _}, _} when Origin =/= shared ->
             logger:info("quorate: using the data directory ~ts, which has data from an earlier run",
                         [Dir]);
-        {{ok, _}, default} ->
+        {{ok, _}, shared} ->
             logger:notice("quorate: using the data directory ~ts, which has data from an earlier "
-                          "run. Projects whose nodes have the same name share it; set data_dir to "
-                          "keep them apart", [Dir])
+                          "run. Outside Mix and rebar3, nodes of the same name share it; set "
+                          "data_dir to keep them apart", [Dir])
     end.
 
 %% Warns if this directory is new, and one beside it may have been this node's.
@@ -226,7 +211,7 @@ warn(Dir, Name) ->
 %% that ran on this machine under other names is another application's.
 earlier(Own, Name) ->
     All = [Other || is_unused(Own), {Dir, _} = Other <- directories(filename:dirname(Own)),
-                    not is_unused(Dir)],
+                    not is_unused(Dir), not quorate_project_dir:is_foreign(Dir)],
     Owners = [Owner || {_, Owner} <- All],
     Found = [{IsNamesake, filelib:last_modified(filename:join(Dir, "identity")), Dir, Owner}
              || {Dir, Owner} <- All, is_abandoned(Dir),

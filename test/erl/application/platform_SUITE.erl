@@ -13,7 +13,8 @@ suite() -> [{timetrap, {minutes, 3}}].
 
 all() ->
     [one_stop_timeout, variables_without_an_effect, variables_take_effect_or_are_reported,
-     whose_data_are_named, all_nodes_are_renamed, commands_without_a_member,
+     whose_data_are_named, projects_keep_their_states_apart,
+     all_nodes_are_renamed, commands_without_a_member,
      settings_without_a_member_are_reported].
 
 init_per_testcase(Case, Config) ->
@@ -98,6 +99,29 @@ whose_data_are_named(Config) ->
     Leave("shop1@127.0.0.9", ["shop1@127.0.0.9" | Others]),
     ok = await_log(Config, Node, "shop1@127.0.0.9 --rename quorate-shop1@127.0.0.1 --cluster 0+aa"),
     ?assertEqual(nomatch, re:run(ct_fleet:log(?config(context, Config), Node), "app[1234]@")).
+
+%% The directory is older than both projects, as after an upgrade. Mix is only pretended.
+projects_keep_their_states_apart(Config) ->
+    #{work := Work} = Context = ?config(context, Config),
+    Run = fun(Project, Settings) ->
+        ok = quorate_ct:end_all(Context),
+        Node = ct_nodes:boot(Context, "dev"),
+        ok = filelib:ensure_path(filename:join(Work, Project)),
+        ok = call(Node, file, set_cwd, [filename:join(Work, Project)]),
+        Project =:= "none" orelse quorate_ct:on(Node, fun() ->
+            register('Elixir.Mix.State', spawn(timer, sleep, [infinity]))
+        end),
+        ct_nodes:run_application(Node, Settings)
+    end,
+    lists:foreach(fun(Settings) ->
+        {Id, _} = Box = ct_nodes:create(Run("none", Settings), box),
+        ok = ct_nodes:kept(Run("shop", Settings), Box),
+        Blog = Run("blog", Settings),
+        Post = ct_nodes:create(Blog, post),
+        ?assertEqual({error, not_found}, call(Blog, quorate, sandbox, [Id])),
+        ok = ct_nodes:kept(Run("shop", Settings), Box),
+        ok = ct_nodes:kept(Run("blog", Settings), Post)
+    end, [[], [{member, local}]]).
 
 %% The test follows the advice of the node, and then the manual.
 all_nodes_are_renamed(Config) ->
