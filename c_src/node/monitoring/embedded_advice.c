@@ -17,7 +17,9 @@ static const struct {
 } rows[] = {
     {"no_quorum",
      "Start the application on the missing nodes, with their names and data "
-     "directories. If they are permanently lost, stop the other nodes, and "
+     "directories. To scale below three nodes, set `cluster_size` to 1 before "
+     "you stop them again. If they are permanently lost, stop the other nodes, "
+     "and "
      "run `quorate recover plan DIR...` with all remaining directories."},
     {"member_down",
      "Start the application on that node, with the same node name and data "
@@ -26,7 +28,8 @@ static const struct {
      "Check that its node runs, and the network to it: `quorate partitions`."},
     {"no_failure_tolerance",
      "Bring back the missing nodes, or repair the named store, before you stop "
-     "or deploy another node."},
+     "or deploy another node. If you want only two voters, set `cluster_size` "
+     "to 2."},
     {"few_voters",
      "Run the application on more nodes: three voters tolerate one failure."},
     {"zone_unknown", "Set `QUORATE_ZONE` or `QUORATE_HOST_ID` on that node, or "
@@ -42,9 +45,11 @@ static const struct {
                              "node has the whole reason."},
     {"certificate_ends_soon", CERTIFICATE},
     {"certificate_ends", CERTIFICATE},
-    {"not_ready", "If this lasts, check that the node is connected to the "
-                  "other nodes, and run `quorate health` on those. The "
-                  "application's log says what it waits for."},
+    {"not_ready",
+     "If this lasts, check that the node is connected to the "
+     "other nodes, and run `quorate health` on those. The "
+     "application's log says what it waits for. A new cluster needs "
+     "`quorate init`."},
 };
 
 const char *embedded_advice(const char *check)
