@@ -253,7 +253,10 @@ beside_line() ->
     ["beside ", atom_to_list(quorate_neighbours:beside()), "\n"].
 
 namesake_line(#{data_dir := Dir, name := Name}) ->
-    ["namesake\n" || quorate_data_dir:has_namesake(Dir, Name)].
+    case quorate_data_dir:has_namesake(Dir, Name) of
+        true -> "namesake\n";
+        false -> ""
+    end.
 
 worker(#state{member = #{name := Name}}) ->
     case {quorate_node_table:is_booting() orelse whereis(quorate_agent) =:= undefined,

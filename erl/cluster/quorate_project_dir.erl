@@ -56,12 +56,15 @@ root() ->
     {ok, Cwd} = file:get_cwd(),
     Root = filename:dirname(filename:dirname(Cwd)),
     case quorate_mode:runs_mix() andalso filelib:is_regular(filename:join(Root, "mix.exs"))
-        andalso mix_setting(build_path) of
-        <<"../../", _/binary>> -> Root;
-        _ -> Cwd
+        andalso is_two_levels_up(mix_setting(build_path)) of
+        true -> Root;
+        false -> Cwd
     end.
 
 %% Internals
+
+is_two_levels_up(<<"../../", _/binary>>) -> true;
+is_two_levels_up(_) -> false.
 
 %% Production may be deployed to a new directory each time, so it goes by its application.
 project() ->
@@ -79,8 +82,10 @@ application_name() ->
 
 environment() ->
     Mix = 'Elixir.Mix',
-    [["-", atom_to_list(apply(Mix, env, []))]
-     || quorate_mode:runs_mix(), erlang:function_exported(Mix, env, 0)].
+    case quorate_mode:runs_mix() andalso erlang:function_exported(Mix, env, 0) of
+        true -> ["-", atom_to_list(apply(Mix, env, []))];
+        false -> ""
+    end.
 
 mix_setting(Key) ->
     Project = 'Elixir.Mix.Project',

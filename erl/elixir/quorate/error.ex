@@ -169,6 +169,7 @@ defmodule Quorate.Error do
 
   defp explain(:state_lost), do: "this id may be among lost sandboxes; see `quorate health`"
   defp explain(:store_unavailable), do: "PostgreSQL is not available; see `quorate store status`"
+
   defp explain(:no_quorum),
     do: "the cluster has no majority, or was never founded; `quorate health` says what to do"
 
