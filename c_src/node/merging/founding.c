@@ -18,6 +18,7 @@
 enum {
     PATIENCE_MS = 3000, /* a new node joins a running cluster sooner */
     AGAIN_MS = 60000,
+    JOINING_MS = 10000, /* for the connected nodes to join a new cluster */
 };
 
 /* Returns whether this member has no cluster, and has never heard of one. */
@@ -125,6 +126,16 @@ static bool has_cluster(const struct node *node)
                : !node_is_unfounded(node);
 }
 
+/* Returns whether connected nodes may not have heard of this new cluster yet.
+ * The command waits for them, or else the next one could found another. */
+static bool is_unannounced(const struct node *node)
+{
+    return node->settings->supervised && node->members.count == 1 &&
+           node->now_ms - node->started_ms < JOINING_MS &&
+           (node->has_neighbours || node->own_worker == OWN_WORKER_UNKNOWN ||
+            node->own_worker == OWN_WORKER_STARTING);
+}
+
 static void answer(struct node *node, struct request *request, const char *word)
 {
     TERM_PUT_TUPLE(result_begin(node), OF_ATOM("ok"), OF_ATOM(word));
@@ -138,7 +149,7 @@ static void init(struct node *node, struct request *request)
     int rv = 0;
 
     if (has_cluster(node)) {
-        answer(node, request, "exists");
+        answer(node, request, is_unannounced(node) ? "announcing" : "exists");
         return;
     }
     if (obstacle != NULL) {
