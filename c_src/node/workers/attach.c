@@ -450,7 +450,9 @@ void attach_receive(struct node *node, struct link *link, struct bytes body)
         refuse(node, link, message.pid, "recovering");
         return;
     }
+    /* Only after BEGIN can this cluster tell itself from a predecessor. */
     if (!node_is_at_floor(node) ||
+        (link->born != 0 && command_may_begin(&node->machine)) ||
         (node_awaits_members(node) && !mode_awaits_members(&node->machine))) {
         refuse(node, link, message.pid, "busy"); /* RAISE and AWAIT are first */
         return;
