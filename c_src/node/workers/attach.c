@@ -397,6 +397,27 @@ static void attach(struct node *node, struct link *link,
     submit(node, agent, over);
 }
 
+/* Remembers which cluster the worker is bound to, and returns whether this one
+ * continues it. */
+static bool note_binding(const struct node *node, struct link *link,
+                         const struct attach_message *message)
+{
+    link->is_bound = message->cluster != 0;
+    link->born = message->cluster == membership_descriptor(node)->cluster
+                     ? message->born
+                     : 0;
+    return membership_continues(node, message->cluster) &&
+           !node_has_forgotten(node, link->born);
+}
+
+/* Only after BEGIN can this cluster tell itself from a predecessor. */
+static bool is_too_early(const struct node *node, const struct link *link)
+{
+    return !node_is_at_floor(node) ||
+           (link->born != 0 && command_may_begin(&node->machine)) ||
+           (node_awaits_members(node) && !mode_awaits_members(&node->machine));
+}
+
 void attach_receive(struct node *node, struct link *link, struct bytes body)
 {
     struct bytes name = link->inbox_peer.name;
@@ -420,12 +441,7 @@ void attach_receive(struct node *node, struct link *link, struct bytes body)
     if (membership_is_waiting(node)) {
         tell_others(node, link, message.pid);
     }
-    link->is_bound = message.cluster != 0;
-    link->born = message.cluster == membership_descriptor(node)->cluster
-                     ? message.born
-                     : 0;
-    if (!membership_continues(node, message.cluster) ||
-        node_has_forgotten(node, link->born)) {
+    if (!note_binding(node, link, &message)) {
         /* A member without a cluster may be about to join the node's. */
         refuse(node, link, message.pid,
                membership_descriptor(node)->cluster == 0 ? "busy"
@@ -450,10 +466,7 @@ void attach_receive(struct node *node, struct link *link, struct bytes body)
         refuse(node, link, message.pid, "recovering");
         return;
     }
-    /* Only after BEGIN can this cluster tell itself from a predecessor. */
-    if (!node_is_at_floor(node) ||
-        (link->born != 0 && command_may_begin(&node->machine)) ||
-        (node_awaits_members(node) && !mode_awaits_members(&node->machine))) {
+    if (is_too_early(node, link)) {
         refuse(node, link, message.pid, "busy"); /* RAISE and AWAIT are first */
         return;
     }
