@@ -166,10 +166,10 @@
            "running")                                                          \
     OPTION(HOLD_TIMERS, hold_timers, 0, FLAG, NULL, NULL, 0,                   \
            "hold work, also that of overdue timers",                           \
-           "`store accept`, `store adopt`, `backup restore`, `state revert`: " \
+           "`store accept`, `store adopt`, `backup restore`: "                 \
            "[hold](job-lifecycle.md#held-work) the jobs and messages that "    \
            "return, those that overdue timers start, and the overdue timers "  \
-           "of trees")                                                         \
+           "of trees. `state revert` always does")                             \
     OPTION(AWAIT_STARTS, await_starts, 0, FLAG, NULL, NULL, 0,                 \
            "fail unless the moved sandboxes start",                            \
            "`worker drain`: waits until the moved sandboxes run, and fails "   \
@@ -186,9 +186,8 @@
     OPTION(ETF, etf, 0, FLAG, NULL, NULL, 0, "exact Erlang terms, in Base64",  \
            "`backup show`, `export`: print each state in the External Term "   \
            "Format, in Base64")                                                \
-    OPTION(EXACT, exact, 0, FLAG, NULL, NULL, 0,                               \
-           "refuse a version that was dropped",                                \
-           "`state revert`: refuse a version that may have been dropped")      \
+    OPTION(EXACT, exact, 0, FLAG, NULL, NULL, 0, "has no effect",              \
+           "`state revert`: has no effect, since each revert is exact")        \
     OPTION(KEEP, keep, 0, NUMBER, "N", NULL, OPTIONS_LIMIT_MAX,                \
            "series to keep (default 4, at least 2)",                           \
            "`backup prune`: the number of series to keep; default 4, at "      \
