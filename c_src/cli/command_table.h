@@ -107,9 +107,14 @@
     ASK(SANDBOX_SHOW, "sandbox show", sandbox_show_run, sandbox_show_question, \
         "ID", 1, ASKS, "show the status and owner of a sandbox",               \
         "quorate sandbox show user-42 -t q1@10.0.0.1")                         \
+    ASK(SANDBOX_DELETE, "sandbox delete", sandbox_stop_run,                    \
+        sandbox_stop_question, "ID", 1,                                        \
+        TAKES(TARGET) TAKES(TIMEOUT) TAKES(CONFIG) TAKES(YES),                 \
+        "stop a sandbox and delete its state",                                 \
+        "quorate sandbox delete user-42 -t q1@10.0.0.1")                       \
     ASK(SANDBOX_STOP, "sandbox stop", sandbox_stop_run, sandbox_stop_question, \
         "ID", 1, TAKES(TARGET) TAKES(TIMEOUT) TAKES(CONFIG) TAKES(YES),        \
-        "stop a sandbox and delete its state",                                 \
+        "the same as sandbox delete",                                          \
         "quorate sandbox stop user-42 -t q1@10.0.0.1")                         \
     ASK(SANDBOX_ERASE, "sandbox erase", backup_job_run,                        \
         sandbox_erase_question, "ID", 1,                                       \

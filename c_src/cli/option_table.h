@@ -308,9 +308,8 @@
            "`jobs`, `work`: only count what matches. `store accept`: only "    \
            "count the states")                                                 \
     OPTION(YES, yes, 0, FLAG, NULL, NULL, 0, "don't ask for confirmation",     \
-           "`jobs retry`, `fail`, `discard`: don't ask after the count; "      \
-           "required without a terminal. Other commands that destroy data: "   \
-           "don't ask, despite `QUORATE_CONFIRM`")                             \
+           "commands that destroy data, and `jobs retry`: don't ask; "         \
+           "required without a terminal")                                      \
     OPTION(TARGET, target, 't', TARGET, "NAME@HOST[=ADDR:PORT]",               \
            "QUORATE_TARGET", 0, "the member to ask",                           \
            "the member to ask, NAME@HOST (epmd on HOST knows its port) or "    \

@@ -21,8 +21,8 @@ enum danger { HARMLESS, UNKNOWN, DESTROYS };
 struct destruction {
     enum options_command command;
     enum danger (*danger)(const struct options *options); /* NULL: DESTROYS */
-    const char *question;
-    const char *done; /* after its success; or NULL */
+    const char *question; /* NULL: it runs unattended by design */
+    const char *done;     /* after its success; or NULL */
 };
 
 static enum danger if_state_is_lost(const struct options *options)
@@ -80,6 +80,8 @@ static enum danger if_replaces_by_force(const struct options *options)
 static const struct destruction destructions[] = {
     {OPTIONS_SANDBOX_STOP, NULL, "delete the sandbox @ with its state",
      "deleted the sandbox @ with its state"},
+    {OPTIONS_SANDBOX_DELETE, NULL, "delete the sandbox @ with its state",
+     "deleted the sandbox @ with its state"},
     {OPTIONS_SANDBOX_ERASE, NULL,
      "delete the sandbox @ with its state and its conflict copies", NULL},
     {OPTIONS_SANDBOX_RETRY, if_state_is_lost,
@@ -93,8 +95,7 @@ static const struct destruction destructions[] = {
      "replaced the state of @, with its timers and unfinished work"},
     {OPTIONS_CONFLICT_DISCARD, NULL, "delete the selected conflict copies",
      NULL},
-    {OPTIONS_DEPLOY_ROLLBACK, NULL,
-     "roll back @, which can drop the writes on its new release",
+    {OPTIONS_DEPLOY_ROLLBACK, NULL, NULL,
      "if the rollback of @ reverts states, it drops the writes on the new "
      "release; `quorate deploy status` counts them"},
     {OPTIONS_DEPLOY_DISCARD, NULL,
@@ -110,7 +111,6 @@ static const struct destruction destructions[] = {
      "replace the selected states, even without room for conflict copies",
      "replaced the selected states; `quorate conflict list` shows the "
      "previous states that are kept"},
-    {OPTIONS_BACKUP_PRUNE, NULL, "delete the old series of backups", NULL},
     {OPTIONS_RECOVER_APPLY, NULL,
      "recover from @, and give up what only the lost members stored",
      "gave up the changes that only the lost members stored"},
@@ -214,16 +214,22 @@ static enum cli_exit confirm(const struct options *options,
         variables_find((const char *const *)environ, "QUORATE_CONFIRM");
     enum cli_exit code = CLI_EXIT_OK;
     struct buf error;
-    bool asks;
+    bool asks = true;
 
-    if (value == NULL || options->local.yes > 0 || isatty(STDIN_FILENO) == 0) {
+    if (question == NULL || options->local.yes > 0) {
         return CLI_EXIT_OK;
     }
     buf_init(&error, TEXT_SIZE_MAX);
     buf_printf(&error, "QUORATE_CONFIRM: ");
-    if (value_bool(text_trimmed(bytes_of_string(value)), &asks, &error) != 0) {
+    if (value != NULL &&
+        value_bool(text_trimmed(bytes_of_string(value)), &asks, &error) != 0) {
         print_sentence(&error);
         code = CLI_EXIT_CONFIG;
+    } else if (asks && isatty(STDIN_FILENO) == 0) {
+        say(options, question,
+            "? Without a terminal, confirm that with --yes. Nothing was "
+            "changed\n");
+        code = CLI_EXIT_USAGE;
     } else if (asks) {
         say(options, question, "? [y/N] ");
         code = destructive_read_yes() ? CLI_EXIT_OK : CLI_EXIT_USAGE;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
- * The commands that destroy data say so on standard error. They ask first only
- * with QUORATE_CONFIRM, because scripts inherit terminals. Private to cli/. */
+ * The commands that destroy data ask first, or need --yes without a terminal,
+ * and then say on standard error what they have done. Private to cli/. */
 #ifndef QUORATE_CLI_CLIENT_DESTRUCTIVE_H
 #define QUORATE_CLI_CLIENT_DESTRUCTIVE_H
 

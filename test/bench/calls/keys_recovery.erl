@@ -26,7 +26,8 @@ recover_states(#{nodes := [Leader | _], keys := Keys} = C, #{name := Lost}) ->
     await(fun() -> metric(states_unreachable, C) > 0 andalso metric(workers, C) =:= 2 end),
     {Unreachable, Loads} = {metric(states_unreachable, C), metric(sandbox_loads_total, C)},
     Recover = fun() ->
-        _ = keys_cluster:command(C, ["recover", "states", "quorate-" ++ Lost ++ "@127.0.0.1"]),
+        _ = keys_cluster:command(C, ["recover", "states", "--yes",
+                                     "quorate-" ++ Lost ++ "@127.0.0.1"]),
         await(fun() -> metric(states_unreachable, C) + metric(states_moving, C) =:= 0 end)
     end,
     Call = fun() ->

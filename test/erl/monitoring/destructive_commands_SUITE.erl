@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% Commands that destroy data: their reports, their audit records, and QUORATE_CONFIRM.
+%% Commands that destroy data: their reports, their audit records, and their questions.
 -module(destructive_commands_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
@@ -8,7 +8,7 @@
 suite() -> [{timetrap, {seconds, 120}}].
 
 all() ->
-    [a_deletion_is_reported_and_audited, only_a_person_who_wants_it_is_asked, all_of_them_ask,
+    [a_deletion_is_reported_and_audited, nothing_is_deleted_unasked, all_of_them_ask,
      a_pruning_is_recorded, a_recovery_is_audited].
 
 init_per_suite(Config) ->
@@ -33,36 +33,36 @@ a_deletion_is_reported_and_audited(Config) ->
     ?assertEqual([true, true, false],
                  [has(Log, ["stop_sandbox +", Id]) || Id <- ["stop", "erase", "by-a-program"]]).
 
-only_a_person_who_wants_it_is_asked(Config) ->
+nothing_is_deleted_unasked(Config) ->
     [begin
          create(Config, "cart"),
          {Status, WasAsked} = at_terminal(Config, Confirm, "sandbox " ++ Words, Answer),
          ?assertEqual(Expected, {Status, WasAsked, element(1, call(Config, sandbox, ["cart"]))},
                       {Confirm, Words, Answer})
      end || {Confirm, Words, Answer, Expected}
-                <- [{"true", "stop cart", "n", {64, true, ok}},
-                    {"true", "stop cart", "", {64, true, ok}},
+                <- [{"", "stop cart", "n", {64, true, ok}},
+                    {"true", "delete cart", "", {64, true, ok}},
                     {"ture", "stop cart", "y", {78, false, ok}},
-                    {"true", "retry cart", "n", {0, false, ok}},
-                    {"true", "stop cart", "y", {0, true, error}},
-                    {"true", "stop cart --yes", "n", {0, false, error}},
-                    {"true", "stop cart </dev/null", "n", {0, false, error}},
-                    {"false", "stop cart", "n", {0, false, error}},
-                    {"", "stop cart", "n", {0, false, error}}]].
+                    {"", "retry cart", "n", {0, false, ok}},
+                    {"", "delete cart", "y", {0, true, error}},
+                    {"", "stop cart --yes </dev/null", "n", {0, false, error}},
+                    {"", "stop cart </dev/null", "y", {64, false, ok}},
+                    {"false", "stop cart", "n", {0, false, error}}]].
 
 all_of_them_ask(Config) ->
     Dir = filename:join(maps:get(work, ?config(context, Config)), "missing"),
     [begin
-         ?assertEqual({64, true}, at_terminal(Config, "true", Words, "n"), Words),
+         ?assertEqual({64, true}, at_terminal(Config, "", Words, "n"), Words),
          Name = lists:sublist(string:lexemes(Words, " "), 2),
          {0, Help, _} = quorate_ct:run(?config(context, Config), quorate, ["help" | Name]),
          ?assert(has(Help, "--yes"), Words)
      end || Words <- ["sandbox erase x", "state revert x previous", "conflict discard x",
-                      "deploy rollback shop", "deploy discard shop", "store accept",
-                      "store start-empty", "backup prune " ++ Dir,
+                      "deploy discard shop", "store accept", "store start-empty",
                       "backup restore " ++ Dir ++ " --prefix x --force", "recover states",
                       "recover apply " ++ Dir ++ " --cluster 0123456789abcdef", "recover evicted",
-                      "recover evicted --delete-states"]].
+                      "recover evicted --delete-states"]],
+    [?assertMatch({_, false}, at_terminal(Config, "", Words, "n"), Words)
+     || Words <- ["deploy rollback shop", "backup prune " ++ Dir]].
 
 a_pruning_is_recorded(Config) ->
     #{work := Work} = Context = ?config(context, Config),
