@@ -351,7 +351,8 @@
         "quorate config sync -t q1@10.0.0.1")                                  \
     ASK(BACKUP_CREATE, "backup create", backup_job_run,                        \
         backup_create_question, "URL", 1,                                      \
-        ASKS TAKES(KEY_FILE) TAKES(FULL) TAKES(FINAL) TAKES(FORCE),            \
+        ASKS TAKES(KEY_FILE) TAKES(UNENCRYPTED) TAKES(FULL) TAKES(FINAL)       \
+            TAKES(FORCE),                                                      \
         "back up a running cluster",                                           \
         "quorate backup create s3://bucket/app --key-file key -t q1@10.0.0.1") \
     ASK(BACKUP_LIST, "backup list", backup_job_run, backup_list_question,      \

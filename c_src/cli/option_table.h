@@ -148,6 +148,9 @@
     OPTION(FULL, full, 0, FLAG, NULL, NULL, 0,                                 \
            "store all states, and begin a new series",                         \
            "`backup create`: store all states, and begin a new series")        \
+    OPTION(UNENCRYPTED, unencrypted, 0, FLAG, NULL, "QUORATE_UNENCRYPTED", 0,  \
+           "create a repository without a key",                                \
+           "`backup create`: create a new repository without `--key-file`")    \
     OPTION(FINAL, final, 0, FLAG, NULL, NULL, 0,                               \
            "stop the cluster first; it stays stopped",                         \
            "`backup create`: stop the cluster first, until `backup resume`")   \

@@ -19,6 +19,7 @@
 #include "io/tcp_listen.h"
 #include "io/tls_link.h"
 
+#include <string.h>
 #include <sys/resource.h>
 
 enum {
@@ -71,6 +72,37 @@ static uint8_t origin_of(const struct peers *peers, const uv_tcp_t *tcp)
         hash ^= hash >> 32;
     }
     return (uint8_t)(hash % PEERS_ORIGINS);
+}
+
+/* A connection within this host comes from the loopback, or from the address to
+ * which it goes. Listening on the loopback wouldn't do, because a node dials
+ * the host in the member's name. */
+static bool admits_local(const uv_tcp_t *tcp)
+{
+    struct sockaddr_storage own = {0};
+    struct sockaddr_storage other = {0};
+    void *own_any = &own;
+    void *other_any = &other;
+    int own_size = sizeof(own);
+    int other_size = sizeof(other);
+    char to[INET6_ADDRSTRLEN] = "";
+    char from[INET6_ADDRSTRLEN] = "";
+
+    if (uv_tcp_getsockname(tcp, own_any, &own_size) != 0 ||
+        uv_tcp_getpeername(tcp, other_any, &other_size) != 0 ||
+        uv_ip_name(own_any, to, sizeof(to)) != 0 ||
+        uv_ip_name(other_any, from, sizeof(from)) != 0) {
+        return false;
+    }
+    if (strcmp(from, to) == 0 || strcmp(from, "::1") == 0 ||
+        strncmp(from, "127.", strlen("127.")) == 0) {
+        return true;
+    }
+    log_line(LOG_WARN, "accept_failed",
+             "reason=\"%s is another host; to admit it, set only_local to "
+             "false\"",
+             from);
+    return false;
 }
 
 static bool has_name(const struct peer *peer)
@@ -205,7 +237,7 @@ void listener_accept(struct peers *peers)
     }
     peers->counters.accepted++;
     rv = uv_accept((uv_stream_t *)listener, peer_stream(peer));
-    if (rv != 0) {
+    if (rv != 0 || (peers->is_only_local && !admits_local(&peer->tcp))) {
         peer_close(peer);
         return;
     }

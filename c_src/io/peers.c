@@ -351,6 +351,7 @@ int peers_new(struct loop *loop, const struct peers_config *config,
     peers_set_timing(peers, &peers->timing);
     rv = copy_config(peers, config);
     if (rv == 0 && config->listen_address != NULL) {
+        peers->is_only_local = config->is_only_local;
         rv = listener_start(peers, config->listen_address, config->listen_port);
     }
     if (rv == 0 && config->listen_address != NULL && config->use_epmd) {

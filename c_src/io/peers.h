@@ -74,6 +74,7 @@ struct peers_config {
     struct bytes (*find_alternate)(void *arg, struct bytes peer_name);
     const char *listen_address; /* numeric, IPv4 or IPv6; NULL: no listener */
     uint16_t listen_port;       /* 0: any */
+    bool is_only_local;         /* other hosts can't connect */
     bool use_epmd;              /* register, and keep registered */
     uint32_t creation;          /* own; 0: random */
     struct tls *tls;            /* for all links; borrowed; NULL: no TLS */

@@ -147,6 +147,7 @@ struct peers {
     uint16_t port;
     uint16_t epmd_port;
     bool has_listener;
+    bool is_only_local;
     bool is_accept_due; /* a connection was not accepted for lack of memory; the
                            sweep tries again */
     bool is_accept_held;    /* a connection waits for the next turn */

@@ -43,6 +43,11 @@
           "the address to listen on; port 0: any free one",                    \
           "address to listen on; port 0: any free one; if not given, the "     \
           "address of this member in `member`")                                \
+    VALUE(BOOL, only_local, START, "false", 0, 0,                              \
+          "accept connections only from this host",                            \
+          "`true`: closes connections to `listen` that come from another "     \
+          "host; if not given, `true` for an embedded member without "         \
+          "`listen`, `members` or `join` whose node accepts none either")      \
     VALUE(ADDRESS, http_listen, START, NULL, 0, 0,                             \
           "the address for HTTP, for monitoring",                              \
           "address for HTTP, [for monitoring](monitoring.md); outside the "    \

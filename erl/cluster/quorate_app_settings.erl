@@ -39,7 +39,7 @@
                       owner := fun((file:filename_all()) -> {ok, binary()} | none),
                       host := fun((string()) -> string() | inet:ip6_address()),
                       is_runner => boolean(), dns_query => string(), zone => string(),
-                      stop_timeout => string()}.
+                      stop_timeout => string(), is_closed => boolean()}.
 
 %% @doc Returns the configuration of this node, or an error in one line. `Defaults' has
 %% functions that find a data directory, its owner, and the address of a host.
@@ -298,7 +298,11 @@ with_environment(Settings, Defaults, #{data_dir := Dir} = Own) ->
                #{zone := Text} -> [{"QUORATE_ZONE", unicode:characters_to_list(Text)}];
                #{} -> []
            end,
-    case Cluster ++ Hold ++ Zone of
+    %% Whoever reaches the member and has the cookie can run code on the node through it.
+    Local = [{"QUORATE_ONLY_LOCAL", "true"}
+             || maps:get(is_closed, Defaults, false), not is_map_key(listen, Settings),
+                map_get(members, Own) ++ map_get(join, Own) =:= []],
+    case Cluster ++ Hold ++ Zone ++ Local of
         [] -> Own;
         Variables -> Own#{environment => Variables}
     end.

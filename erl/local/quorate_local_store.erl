@@ -47,7 +47,7 @@
 open({Kind, Dir}) ->
     _ = Kind =:= temporary andalso remove_abandoned(filename:dirname(Dir)),
     case filelib:ensure_path(Dir) of
-        ok -> locked(quorate_local_lock:acquire(Dir), Kind, Dir);
+        ok -> ok = make_private(Dir), locked(quorate_local_lock:acquire(Dir), Kind, Dir);
         {error, Reason} -> locked({error, Reason}, Kind, Dir)
     end.
 
@@ -155,6 +155,16 @@ delete_all(Dir) ->
         [] -> {ok, length(Sandboxes)};
         [{Path, Reason} | _] ->
             {error, text("can't delete ~ts: ~ts", [Path, file:format_error(Reason)])}
+    end.
+
+%% A directory of another user, or on a file system without modes, can still be used.
+make_private(Dir) ->
+    case file:change_mode(Dir, 8#700) of
+        ok -> ok;
+        {error, Reason} ->
+            logger:warning("quorate: other users may be able to read the states in ~ts, whose mode "
+                           "can't be set to 700 (~ts); set another data_dir",
+                           [Dir, file:format_error(Reason)])
     end.
 
 locked({ok, Lock}, Kind, Dir) ->

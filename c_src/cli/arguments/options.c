@@ -9,6 +9,7 @@
 #include "cli/arguments/variables.h"
 #include "cli/client/question.h"
 #include "cli/tables.h"
+#include "settings/text.h"
 #include "settings/value.h"
 
 #include <errno.h>
@@ -24,6 +25,20 @@ enum {
 
 /* Reads the command's options from the environment, unless arguments have set
  * them. */
+/* A flag has no value, but its variable may be `false`. */
+static int set_from_variable(struct options *options, enum cli_option_id id,
+                             const char *value, struct buf *error)
+{
+    bool is_set = true;
+    int rv =
+        cli_option(id)->kind == CLI_KIND_FLAG
+            ? value_bool(text_trimmed(bytes_of_string(value)), &is_set, error)
+            : 0;
+
+    return rv == 0 && is_set ? arguments_set_option(options, id, value, error)
+                             : rv;
+}
+
 static int read_option_variables(struct options *options,
                                  const struct arguments *arguments,
                                  const char *const environment[],
@@ -45,7 +60,7 @@ static int read_option_variables(struct options *options,
         if (value != NULL) {
             error->size = error_size;
             buf_printf(error, "%s: ", variable);
-            rv = arguments_set_option(options, id, value, error);
+            rv = set_from_variable(options, id, value, error);
         }
     }
     if (rv == 0) {

@@ -175,6 +175,21 @@ static void warn_of_new(struct backup_job *job, const struct cluster_view *view,
     }
 }
 
+/* A repository that exists continues as it is. */
+static int check_encrypted(struct backup_job *job)
+{
+    const struct options_local *local = &job->options->local;
+
+    if (job->repository.id != 0 || local->key_file != NULL ||
+        local->unencrypted != 0) {
+        return 0;
+    }
+    return backup_fail(job, ERR_BADARG,
+                       "a new repository needs a key: create one with `quorate "
+                       "cookie new --file KEY`, and give --key-file KEY. To "
+                       "store the states in plain text, give --unencrypted");
+}
+
 int location_open(struct backup_job *job, const struct cluster_view *view)
 {
     const char *url = job->options->local.words[0];
@@ -198,6 +213,7 @@ int location_open(struct backup_job *job, const struct cluster_view *view)
     is_new = !repository_find_before(&job->repository, NULL, &newest);
     rv = check_present(job, find_used(&view->used, &here), is_new);
     rv = rv != 0 ? rv : copy_check_repository(job, view);
+    rv = rv != 0 ? rv : check_encrypted(job);
     rv = rv != 0 ? rv : repository_create(&job->repository);
     if (rv == 0 && is_new) {
         warn_of_new(job, view, here.location);

@@ -436,6 +436,7 @@ int links_listen(struct node *node, struct buf *error)
                                   .is_tls_optional = settings->tls_optional,
                                   .listen_address = settings->listen.host,
                                   .listen_port = settings->listen.port,
+                                  .is_only_local = settings->only_local,
                                   .use_epmd = settings->epmd,
                                   .tls = links->tls,
                                   .arg = node,

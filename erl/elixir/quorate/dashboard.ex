@@ -6,13 +6,17 @@ defmodule Quorate.Dashboard do
 
       scope "/" do
         pipe_through [:browser, :require_admin]
-        forward "/quorate", Quorate.Dashboard
+        forward "/quorate", Quorate.Dashboard, auth: :pipeline
       end
 
-  **It has no login of its own**, so put it behind yours. Viewing it doesn't change anything or wake
-  servers. In local mode it shows only the servers and their jobs.
+  It has no login of its own, so in a release or under `MIX_ENV=prod` it answers 403 without the
+  option `:auth`. Viewing it doesn't change anything or wake servers. In local mode it shows only
+  the servers and their jobs.
 
   ## Options
+
+    * `:auth` - `:pipeline` if the router has already checked the login. Or `{module, function}`,
+      which gets the connection of each request, and returns `true` to admit it.
 
     * `:states` - with `true` it also shows the state of a server, its earlier states, the
       arguments of jobs, and the messages of exceptions. A state goes through `load/2` and
@@ -34,7 +38,12 @@ defmodule Quorate.Dashboard do
   # Plug is no dependency of Quorate.
   @compile {:no_warn_undefined, Plug.Conn}
 
-  @type options :: [states: boolean(), actions: boolean(), csp_nonce_assign_key: atom()]
+  @type options :: [
+          auth: :pipeline | {module(), atom()} | nil,
+          states: boolean(),
+          actions: boolean(),
+          csp_nonce_assign_key: atom()
+        ]
 
   # As in c_src/http/site.c.
   @policy "default-src 'self'; base-uri 'none'; form-action 'none'; " <>
@@ -51,7 +60,14 @@ defmodule Quorate.Dashboard do
   @doc "Checks the options. Raises `ArgumentError` for an invalid option."
   @spec init(options()) :: options()
   def init(options) do
-    options = Keyword.validate!(options, states: false, actions: false, csp_nonce_assign_key: nil)
+    options =
+      Keyword.validate!(options, [:auth, states: false, actions: false, csp_nonce_assign_key: nil])
+
+    case options[:auth] do
+      auth when auth in [nil, :pipeline] -> :ok
+      {module, function} when is_atom(module) and is_atom(function) -> :ok
+      other -> raise ArgumentError, ":auth is :pipeline or {module, function}: #{inspect(other)}"
+    end
 
     for {key, value} <- Keyword.take(options, [:states, :actions]), not is_boolean(value) do
       raise ArgumentError, "#{inspect(key)} must be true or false, got: #{inspect(value)}"
@@ -63,8 +79,23 @@ defmodule Quorate.Dashboard do
   @doc "Answers a request, and halts the connection."
   @spec call(conn, options()) :: conn when conn: map()
   def call(conn, options) do
-    {status, headers, body} = answer(conn, options)
+    {status, headers, body} = refusal(conn, options[:auth]) || answer(conn, options)
     respond(conn, status, headers, body)
+  end
+
+  # init/1 can't decide this, since it runs at compile time.
+  defp refusal(_conn, nil) do
+    if :quorate_mode.is_release() or :quorate_mode.is_mix_prod() do
+      {403, @text,
+       "In production, Quorate.Dashboard needs the option :auth. " <>
+         "Put it behind your login, and add `auth: :pipeline`.\n"}
+    end
+  end
+
+  defp refusal(_conn, :pipeline), do: nil
+
+  defp refusal(conn, {module, function}) do
+    if apply(module, function, [conn]) != true, do: {403, @text, "Forbidden.\n"}
   end
 
   defp answer(%{method: method} = conn, options) when method not in ["GET", "HEAD"] do

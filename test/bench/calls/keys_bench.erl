@@ -162,7 +162,7 @@ p99(Times) -> lists:nth(max(1, length(Times) * 99 div 100), lists:sort(Times)).
 repository() -> keys_cluster:path(["backups"]).
 
 backup(Title, #{keys := Keys} = C) ->
-    {Cpu, Seconds, Output} = command(Title, C, ["create", repository()]),
+    {Cpu, Seconds, Output} = command(Title, C, ["create", repository(), "--unencrypted"]),
     true = number("sandboxes", Output) >= Keys,
     Written = number("written_bytes", Output),
     row("", "~b states and ~.1f MB written", [number("changed", Output), Written / 1.0e6]),

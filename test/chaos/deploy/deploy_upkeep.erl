@@ -34,7 +34,7 @@ back_up(Number) ->
     Url = work("repository"),
     Server = {?MODULE, 1},
     {ok, _} = swap(Server, Number),
-    ok = command(["create", Url]),
+    ok = command(["create", Url, "--unencrypted"]),
     ok = command(["prune", Url]),
     [_] = filelib:wildcard(Url ++ "/backups/*"),
     Number = length(filelib:wildcard(Url ++ "/backups/*/*.summary")),

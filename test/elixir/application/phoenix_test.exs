@@ -1,4 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
+# Quorate doesn't depend on Plug. This stands in for what the dashboard calls.
+defmodule Plug.Conn do
+  @moduledoc false
+  def put_resp_header(conn, _name, _value), do: conn
+  def put_private(conn, _key, _value), do: conn
+  def send_resp(conn, status, _body), do: Map.put(conn, :status, status)
+  def halt(conn), do: conn
+end
+
 defmodule Quorate.PhoenixTest do
   # What a Phoenix application relies on: the status of errors, and `import Ecto.Changeset`.
   use ExUnit.Case, async: false
@@ -12,6 +21,26 @@ defmodule Quorate.PhoenixTest do
 
   @import "import Quorate.PhoenixTest.Changeset"
   @use "use Quorate.Server"
+
+  def admits(conn), do: conn.assigns.verdict
+
+  test "in production the dashboard needs the option :auth" do
+    status = fn options, verdict ->
+      conn = %{method: "GET", path_info: ["missing"], assigns: %{verdict: verdict}}
+      Quorate.Dashboard.call(conn, Quorate.Dashboard.init(options)).status
+    end
+
+    assert status.([], nil) == 404
+    assert status.([auth: {__MODULE__, :admits}], false) == 403
+    env = Mix.env()
+    on_exit(fn -> Mix.env(env) end)
+    Mix.env(:prod)
+    assert status.([], nil) == 403
+    assert status.([auth: :pipeline], nil) == 404
+    assert status.([auth: {__MODULE__, :admits}], true) == 404
+    assert status.([auth: {__MODULE__, :admits}], %{halted: true}) == 403
+    assert_raise ArgumentError, fn -> Quorate.Dashboard.init(auth: true) end
+  end
 
   test "an error has the status that Plug answers with" do
     error = &Quorate.Error.exception(reason: &1, server: {__MODULE__, 1})

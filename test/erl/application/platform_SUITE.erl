@@ -15,13 +15,39 @@ all() ->
     [one_stop_timeout, variables_without_an_effect, variables_take_effect_or_are_reported,
      whose_data_are_named, projects_keep_their_states_apart,
      all_nodes_are_renamed, commands_without_a_member,
-     settings_without_a_member_are_reported].
+     settings_without_a_member_are_reported, a_closed_node_has_a_closed_member].
 
 init_per_testcase(Case, Config) ->
     [{context, quorate_ct:start(Case)} | Config].
 
 end_per_testcase(_, Config) ->
     quorate_ct:stop(?config(context, Config), ?config(priv_dir, Config)).
+
+a_closed_node_has_a_closed_member(Config) ->
+    Closed = {"QUORATE_ONLY_LOCAL", "true"},
+    [begin
+         {ok, #{own := Own}} = read(Settings, #{is_closed => IsClosed}),
+         ?assertEqual(Expected, lists:member(Closed, maps:get(environment, Own, [])), Settings)
+     end || {Settings, IsClosed, Expected} <- [{[], true, true}, {[], false, false},
+                                               {[{listen, "10.0.0.1:4370"}], true, false}]],
+    case test_net:build("qp" ++ os:getpid(), [1, 2]) of
+        {ok, Net} ->
+            try only_local(?config(context, Config), Net) after test_net:tear_down(Net) end;
+        {error, Why} ->
+            ct_net:skip(Why)
+    end.
+
+only_local(#{work := Work} = Context, Net) ->
+    _ = ct_net:start_member(Context, Net, 1, [1], ["--only-local=true"]),
+    Target = lists:concat([ct_net:member(1), "=", test_net:address(1), ":4370"]),
+    Ask = fun(Host) ->
+        element(1, quorate_ct:run(Context, os:find_executable("ip"),
+                                  ["netns", "exec", test_net:ns(Net, Host), quorate_ct:program(),
+                                   "status", "--target", Target, "--timeout", "2s",
+                                   "--cookie-file", filename:join(Work, "cookie")]))
+    end,
+    await(answers, fun() -> Ask(1) =:= 0 end),
+    ?assertEqual(69, Ask(2)).
 
 one_stop_timeout(_) ->
     Read = fun(Settings, Variable) ->

@@ -9,7 +9,7 @@ suite() -> [{timetrap, {seconds, 120}}].
 
 all() ->
     [a_deletion_is_reported_and_audited, nothing_is_deleted_unasked, all_of_them_ask,
-     a_pruning_is_recorded, a_recovery_is_audited].
+     a_pruning_is_recorded, plain_text_is_chosen_once, a_recovery_is_audited].
 
 init_per_suite(Config) ->
     Context = quorate_ct:start(destructive),
@@ -76,6 +76,21 @@ a_pruning_is_recorded(Config) ->
     ?assertMatch([_], filelib:wildcard("marks/*", Url)),
     ?assertMatch([_], filelib:wildcard("marks/pruned-*-1-*", Url)),
     ?assertMatch({0, _, _}, quorate_ct:run(Context, quorate, ["backup", "verify", Url])).
+
+plain_text_is_chosen_once(Config) ->
+    #{work := Work, env := Env} = Context = ?config(context, Config),
+    Url = filename:join(Work, "plain"),
+    Create = fun(Variable, Args) ->
+        Own = lists:keystore("QUORATE_UNENCRYPTED", 1, Env, {"QUORATE_UNENCRYPTED", Variable}),
+        ct_cli:quorate([{context, Context#{env := Own}} | Config],
+                       ["backup", "create", Url, "--force" | Args])
+    end,
+    [begin
+         {64, _, Said} = Create(Variable, []),
+         ?assert(has(Said, "--key-file.*--unencrypted"), Said)
+     end || Variable <- ["", "false"]],
+    ?assertEqual([], filelib:wildcard("*", Url)),
+    [?assertMatch({0, _, _}, Create("", Args)) || Args <- [["--unencrypted"], []]].
 
 a_recovery_is_audited(Config) ->
     Context = ?config(context, Config),

@@ -3,6 +3,7 @@
 %% single_node_SUITE tests what works there.
 -module(local_SUITE).
 -include_lib("common_test/include/ct.hrl").
+-include_lib("kernel/include/file.hrl").
 -include_lib("stdlib/include/assert.hrl").
 -compile([export_all, nowarn_export_all]).
 
@@ -146,7 +147,9 @@ production_stays_idle(Config) ->
     await_line(Log, "warning: .*MIX_ENV=prod.*could not make the member's program"),
     ?assertNot(filelib:is_dir(Dir)),
     ok = quorate_ct:call(Node, application, stop, [quorate]),
-    ?assertEqual({ok, 1}, call(ct_nodes:run_application(Node, [{member, local}]), 1, {add, a})).
+    ?assertEqual({ok, 1}, call(ct_nodes:run_application(Node, [{member, local}]), 1, {add, a})),
+    {ok, #file_info{mode = Mode}} = file:read_file_info(filename:join(Dir, "local")),
+    ?assertEqual(8#700, Mode band 8#777).
 
 production_keeps_local_states(Config) ->
     Node = ct_nodes:run_application(under_mix(boot(Config, "node")), []),

@@ -55,7 +55,8 @@ start(Suite) ->
     Context = #{keeper => Keeper, work => Work, cookie => Cookie, epmd_port => EpmdPort,
                 env => [{"ERL_EPMD_PORT", integer_to_list(EpmdPort)},
                         {"ERL_EPMD_ADDRESS", "127.0.0.1"}, {"HOME", Work},
-                        {"QUORATE_FOUND", "true"}, {"QUORATE_CONFIRM", "false"}]},
+                        {"QUORATE_FOUND", "true"}, {"QUORATE_CONFIRM", "false"},
+                        {"QUORATE_UNENCRYPTED", "true"}]},
     _ = start_epmd(Context),
     case test_postgres:is_chosen() of
         true ->

@@ -89,7 +89,7 @@ use_postgres() {
 
 missing_libraries() {
     start_nodes 1
-    "$bin/quorate" backup create /tmp/backups
+    "$bin/quorate" backup create /tmp/backups --unencrypted
     use_s3
     refuses libcurl4 "$bin/quorate" backup create s3://backups/shop
     use_postgres
@@ -104,7 +104,7 @@ optional_features() {
         true = Guest.call!(1, :pid, timeout: 60_000) != System.pid()'
     "$bin/quorate" store status -o json | grep '"in_postgres": *2'
     use_s3
-    "$bin/quorate" backup create s3://backups/shop
+    "$bin/quorate" backup create s3://backups/shop --unencrypted
     "$bin/quorate" backup verify s3://backups/shop
 }
 
