@@ -19,6 +19,7 @@
  *   leadership.c     transfers the leadership on request
  *   versions.c       raises the version of the cluster
  *   version_hold.c   holds it, to allow a rollback
+ *   version_wait.c   lets it wait for seven days, for the same reason
  *   progress.c       finds members with an old copy of their data directory
  *   outdated.c       excludes them, and has them join as new members
  *   rejoin.c         restarts as a new member of a cluster

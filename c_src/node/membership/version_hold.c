@@ -106,6 +106,9 @@ static void submit(struct node *node)
     if (hold->wanted != 0 && consensus_leader(node) != 0 &&
         node->now_ms >= hold->submit_ms) {
         hold->submit_ms = node->now_ms + SUBMIT_MS;
+        if (!holds(hold->wanted)) {
+            version_wait_release(node);
+        }
         consensus_submit(node, &command);
     }
 }

@@ -327,6 +327,9 @@ void versions_turn(struct node *node)
         !get_ready(node, COMMAND_VERSION_FLOOR, consensus_term(node))) {
         return;
     }
+    node->membership->versions.has_founded =
+        node->machine.version == COMMAND_VERSION_FIRST &&
+        command_is_new(&node->machine);
     (void)are_ready(node, consensus_membership(node), COMMAND_VERSION_FLOOR);
     propose(node, COMMAND_VERSION_FLOOR);
 }
@@ -344,6 +347,9 @@ static void raise_version(struct node *node)
         return;
     }
     target = find_target(node, now);
+    if (target > node->machine.version) {
+        target = version_wait_allows(node, target);
+    }
     if (target > node->machine.version && are_ready(node, now, target)) {
         propose(node, target);
     }
@@ -368,6 +374,7 @@ void versions_tick(struct node *node)
         }
     }
     version_hold_tick(node);
+    version_wait_tick(node);
     give_up_ready(node);
     raise_version(node);
     floor_tick(node);
@@ -411,6 +418,9 @@ void versions_put_info(const struct node *node, struct buf *result)
     pair_u64(&map, "known", command_version_known());
     pair_bool(&map, "held", version_hold_is_on(node));
     pair_bool(&map, "hold_committed", version_hold_is_committed(node));
+    if (version_wait_end_s(node) != 0) {
+        pair_u64(&map, "waits_until", version_wait_end_s(node) * 1000);
+    }
     versions_put_members(node, pair_key(&map, "members"));
 }
 

@@ -9,7 +9,8 @@
  *   all are ready: RAISE 10 is proposed
  *
  * Members send their versions before each descriptor. While the version is held
- * (version_hold.c) no member gets ready, so it can't be raised. The rise to the
+ * (version_hold.c) no member gets ready, so it can't be raised. Nor does the
+ * leader ask before the version has waited (version_wait.c). The rise to the
  * floor waits for nobody (floor.h). */
 #ifndef QUORATE_NODE_MEMBERSHIP_VERSIONS_H
 #define QUORATE_NODE_MEMBERSHIP_VERSIONS_H
@@ -43,8 +44,11 @@ struct version_hold {
 
 struct versions {
     struct version_hold hold;
-    uint64_t stuck_ms;   /* since when the floor is out of reach; 0: it isn't */
-    uint32_t followed;   /* version last reported in the log */
+    uint64_t stuck_ms; /* since when the floor is out of reach; 0: it isn't */
+    uint32_t followed; /* version last reported in the log */
+    bool has_founded;  /* it has raised a new cluster to the floor, and the log
+                          doesn't say so yet */
+    uint64_t wait_submit_ms;
     bool is_raising;     /* leader: a RAISE is proposed */
     uint64_t due_ms;     /* leader: time to ask the others again */
     uint64_t ready_term; /* term of the leader for which the directory was made
@@ -86,6 +90,18 @@ void versions_tell_hold(struct node *node);
 
 /* Appends the answer of `cluster_version`. */
 void versions_put_info(const struct node *node, struct buf *result);
+
+void version_wait_tick(struct node *node);
+
+/* For the leader, once all members support a higher version: begins its wait.
+ * Returns the version to which the cluster may rise now. */
+uint32_t version_wait_allows(struct node *node, uint32_t supported);
+
+/* Submits the end of the wait, even of one that has yet to begin. */
+void version_wait_release(struct node *node);
+
+/* Returns the Unix time until which a higher version waits; or 0. */
+uint64_t version_wait_end_s(const struct node *node);
 
 void version_hold_open(struct node *node);
 void version_hold_tick(struct node *node);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The parts of the log that a successor needs, and that are in no other row:
- * what is known about backups, the pause of rebalancing, and lost buckets.
+ * what is known about backups, the pause of rebalancing, lost buckets, and the
+ * cluster version with its wait.
  *
  * Each member reads the carryover once, and the leader writes it whenever it
  * changes. A successor brings it into its log by the ordinary commands, so it
@@ -10,6 +11,7 @@
 #include "base/err.h"
 #include "command/snapshot_extras.h"
 #include "node/postgres/internal.h"
+#include "node/shared/wait_session.h"
 
 /* All sandboxes have started again by then, and later starts are moves. */
 enum { CRASH_MATTERS_MS = 5 * 60 * 1000 };
@@ -28,6 +30,21 @@ static const struct field carried_fields[] = {
     FIELD_RAW(carried, lost_buckets),
     {0},
 };
+
+/* These follow only if one is set. */
+static const struct field version_fields[] = {
+    FIELD_U32(carried, version),
+    FIELD_U64(carried, version_wait),
+    {0},
+};
+
+static void put_carried(struct buf *out, const struct carried *value)
+{
+    fields_put(out, carried_fields, value);
+    if (value->version != 0 || value->version_wait != 0) {
+        fields_put(out, version_fields, value);
+    }
+}
 
 bool carryover_is_read(const struct node *node)
 {
@@ -117,6 +134,7 @@ static void take(struct node *node, struct bytes answer)
     struct carried found = {.compared = 0};
     bool is_sound = fields_take(&fields, carried_fields, &found);
 
+    (void)fields_take(&fields, version_fields, &found); /* 0 if absent */
     if (!is_sound && answer.size > 0) {
         log_line(LOG_ERROR, "postgres_carryover_damaged",
                  "why=\"a successor forgets the last backup, a pause of "
@@ -188,13 +206,22 @@ static bool import_pause(struct node *node)
                                            .cluster.paused_until = until});
 }
 
+static bool import_version_wait(struct node *node)
+{
+    uint64_t wait = node->postgres->carryover.value.version_wait;
+    const struct command command = wait_command(wait);
+
+    return wait == 0 || propose(node, &command);
+}
+
 bool carryover_import(struct node *node)
 {
     const struct backups_repositories *used =
         &node->postgres->carryover.value.repositories;
     bool is_done = carryover_is_read(node) &&
                    import_result(node, BACKUPS_CREATE) &&
-                   import_result(node, BACKUPS_DRILL) && import_pause(node);
+                   import_result(node, BACKUPS_DRILL) && import_pause(node) &&
+                   import_version_wait(node);
 
     for (uint8_t i = used->count; is_done && i > 0; i--) {
         const struct backups_repository *entry = &used->entries[i - 1];
@@ -277,6 +304,11 @@ static void follow_log(const struct node *node, struct carried *value)
     memcpy(value->backups.last, own->last, sizeof(own->last));
     value->repositories = machine->repositories;
     value->paused_until = machine->paused_until;
+    if (machine->version > COMMAND_VERSION_FLOOR &&
+        machine->version > value->version) {
+        value->version = machine->version;
+    }
+    value->version_wait = wait_logged(node);
     value->has_stopped = node->postgres->carryover.was_graceful &&
                          registry_count_leases(&machine->registry) == 0;
     follow_buckets(node, value);
@@ -300,7 +332,7 @@ bool carryover_is_written(struct node *node)
     }
     follow_log(node, &carryover->value);
     buf_init(&now, PG_ENTRY_SIZE_MAX);
-    fields_put(&now, carried_fields, &carryover->value);
+    put_carried(&now, &carryover->value);
     is_same = buf_error(&now) == 0 &&
               bytes_equal(buf_bytes(&now), buf_bytes(&carryover->written));
     buf_close(&now);
@@ -314,7 +346,7 @@ static void submit(struct node *node, enum pg_job_type type)
 
     if (job != NULL && type == PG_PUT_CARRYOVER) {
         job->logged = postgres_epoch(node);
-        fields_put(&job->entry, carried_fields, &carryover->value);
+        put_carried(&job->entry, &carryover->value);
     }
     if (job == NULL || buf_error(&job->entry) != 0) {
         pg_job_free(job);

@@ -19,6 +19,8 @@ struct carried {
     bool has_stopped;   /* the last worker has left gracefully */
     bool follows_crash; /* this cluster began lately, after a crash */
     uint8_t lost_buckets[EVICTED_BUCKETS / 8]; /* bits */
+    uint32_t version;      /* of the cluster, if above the floor; or 0 */
+    uint64_t version_wait; /* see wait_logged() */
 };
 
 struct carryover {

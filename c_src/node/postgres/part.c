@@ -187,6 +187,8 @@ static void tick(struct node *node)
 
     node->has_database = postgres_is_available(node);
     node->is_database_down = watch_is_down(node);
+    node->lacks_predecessor = node->is_ready && !postgres_may_be_held(node);
+    node->inherited_version = node->postgres->carryover.value.version;
     notice_leadership(node);
     rule_tick(node);
     switchover_tick(node);

@@ -88,7 +88,9 @@ struct node {
      * (node/postgres/trouble.c); 0: never. */
     uint64_t database_trouble_ms;
     struct lease_limit lease_limit;
-    bool is_ready;   /* caught up with the log since the start */
+    uint32_t inherited_version; /* of the cluster, by a takeover; or 0 */
+    bool lacks_predecessor;     /* it has no states to take over */
+    bool is_ready;              /* caught up with the log since the start */
     bool is_leaving; /* shutting down: gives back leases and leadership first */
     bool is_stopping; /* the loop ends */
     bool begins_anew; /* member_run() then opens it again */

@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% The hold of the cluster version, in an upgrade from the last release. The new members are
-%% today's code with one more cluster version (next_version.c).
+%% The hold and the wait of the cluster version, in an upgrade from the last release. The new
+%% members are today's code with one more cluster version (next_version.c).
 -module(hold_upgrade_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
@@ -11,12 +11,13 @@
 -define(RAISE_MS, 1500).
 -define(NEXT_VERSION, (?NEWEST_VERSION + 1)).
 -define(LAST_VERSION, 9).
+-define(DAY_S, 86400).
 
 suite() -> [{timetrap, {minutes, 3}}].
 
 all() ->
     [the_only_new_member_leaves, released_while_the_holder_is_down, held_before_a_start,
-     a_missing_member_is_awaited].
+     a_missing_member_is_awaited, an_upgrade_can_be_undone_for_a_week].
 
 init_per_testcase(Case, Config) ->
     Context = quorate_ct:start(Case),
@@ -80,6 +81,7 @@ a_missing_member_is_awaited(Config) ->
     Context = ?config(context, Config),
     [A, B, C] = All = ?config(members, Config),
     ok = restart(Config, [A, B], All),
+    ?assertMatch({0, _, _}, cli(Config, A, ["cluster", "version", "--release"])),
     0 = quorate_ct:stop_member(Context, C, "TERM"),
     ok = timer:sleep(?RAISE_MS),
     ok = await(Config, [A, B], ?LAST_VERSION, false),
@@ -89,6 +91,33 @@ a_missing_member_is_awaited(Config) ->
     0 = quorate_ct:stop_member(Context, C, "TERM"),
     {78, Log} = quorate_ct:failed_start(Context, old(C)),
     quorate_ct:says(Log, "start_failed", ["versions up to 9"]).
+
+an_upgrade_can_be_undone_for_a_week(Before) ->
+    Context = ct_clock:settable(?config(context, Before), "members"),
+    Config = [{context, Context} | Before],
+    [A, _, C] = All = ?config(members, Config),
+    Waits = fun(Day) ->
+        ok = ct_clock:set(Context, "members", Day * ?DAY_S),
+        ok = timer:sleep(?RAISE_MS),
+        ok = await(Config, All, ?LAST_VERSION, false),
+        ?awaitMatch(#{waits_until := _}, ask(Config, A, cluster_version))
+    end,
+    ok = restart(Config, All, All),
+    Waits(0),
+    ?awaitMatch({0, _, _}, cli(Config, A, ["health"])),
+    Waits(6),
+    ok = restart(Config, [old(C)], All),
+    ?awaitMatch(false, is_map_key(waits_until, ask(Config, A, cluster_version))),
+    ok = restart(Config, [C], All),
+    Waits(6),
+    Waits(12),
+    ok = ct_clock:set(Context, "members", 13 * ?DAY_S + 60),
+    ok = await(Config, All, ?NEXT_VERSION, false),
+    #{program := Program} = A,
+    New = (quorate_ct:member(Context, "new", [{"new", hd(quorate_ct:free_ports(1))}], []))#{
+              program => Program},
+    _ = quorate_ct:start_member(Context, New),
+    await(Config, [New], ?NEXT_VERSION, false).
 
 %% Internals
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
- * A rolling upgrade with a held cluster version, as
+ * A rolling upgrade with a held or a waiting cluster version, as
  * docs/operations/upgrading.md describes it. Both releases are today's code,
  * but a new member knows one more cluster version, which has no rules. */
 #include "node/membership/membership.h"
@@ -7,7 +7,11 @@
 
 #include <string.h>
 
-enum { NEXT_VERSION = COMMAND_VERSION_MAX + 1 };
+enum {
+    NEXT_VERSION = COMMAND_VERSION_MAX + 1,
+    RELEASES_MAX = 20,
+    RETRY_MS = 500
+};
 
 static enum { ALL_OLD, FIRST_NEW, HELD, RELEASED } stage;
 static const struct host *first;
@@ -47,7 +51,7 @@ void upgrade_check_version(const struct node *node)
 {
     if (is_upgrading() && stage == HELD && !world.is_recovered &&
         node->machine.version == NEXT_VERSION) {
-        world_fail("hold ignored", "the version rises although it is held");
+        world_fail("hold ignored", "the version rises before its release");
     }
 }
 
@@ -67,7 +71,6 @@ static void restart_old_members(void)
     }
 }
 
-/* A member that is the only one raises the version at its start. */
 void upgrade_hold(struct host *host)
 {
     const struct caller *answer;
@@ -78,6 +81,11 @@ void upgrade_hold(struct host *host)
     first = host;
     stage = FIRST_NEW;
     member_crash(host, 0);
+    if (rng_below(&world.hosts[OPERATOR].rng, 2) == 0) {
+        stage = HELD; /* by its wait, which outlasts any run */
+        restart_old_members();
+        return;
+    }
     do {
         operator_pause("the hold");
         answer =
@@ -106,14 +114,20 @@ static bool is_held(void)
 void upgrade_finish(void)
 {
     const struct host *leader;
+    int attempts = 0;
 
     stage = RELEASED;
     restart_old_members();
     leader = members_leader();
-    if (world.shape.upgrades && first != NULL &&
+    if (world.shape.upgrades &&
         (leader == NULL || is_held() ||
          leader->node->machine.version < NEXT_VERSION)) {
-        (void)operator_ask(NULL, "quorum_manager:release_cluster_version",
-                           "[]");
+        const struct caller *answer;
+
+        do {
+            world_pass(attempts == 0 ? 0 : RETRY_MS);
+            answer = operator_ask(
+                NULL, "quorum_manager:release_cluster_version", "[]");
+        } while (caller_is_unclear(answer) && ++attempts < RELEASES_MAX);
     }
 }
