@@ -239,7 +239,7 @@ effect({refused, {name_in_use, Holder, Refused} = Reason}, State)
     refused(Reason, quorate_deadline:now_ms(), State);
 effect({refused, other_cluster}, State) ->
     refused(other_cluster, quorate_deadline:now_ms(), State);
-effect({refused, busy}, State) ->
+effect({refused, Why}, State) when Why =:= busy; Why =:= no_quorum ->
     State; % several times a second, for as long as the member waits
 effect({refused, Reason}, State) ->
     quorate_log_queue:log(debug, "quorate: attach refused: ~0tp", [Reason]),

@@ -11,7 +11,7 @@ static enum cli_exit judge(const struct options *options, struct bytes answer)
     }
     (void)fprintf(stderr,
                   "quorate: %s has no quorum and cannot accept changes; see "
-                  "`quorate partitions`, or `quorate wait`\n",
+                  "`quorate health`\n",
                   options->target.name);
     return CLI_EXIT_TEMPFAIL;
 }

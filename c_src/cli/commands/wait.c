@@ -66,7 +66,8 @@ static const char *missing_replicas(struct bytes status)
 const char *wait_missing_in(struct bytes status, enum options_wait wait)
 {
     if (!term_get_bool(status, "quorum")) {
-        return "it has no quorum yet; a new cluster first needs `quorate init`";
+        return "it has no quorum yet; `quorate health` says why, "
+               "and whether it needs `quorate init`";
     }
     if (wait != OPTIONS_WAIT_QUORUM &&
         term_get_u64(status, "applied_index") <
@@ -81,7 +82,8 @@ const char *wait_missing_in(struct bytes status, enum options_wait wait)
     if (wait == OPTIONS_WAIT_TOLERANCE &&
         term_get_u64(status, "failure_tolerance") == 0) {
         return "the loss of one more voter would stop the cluster; `quorate "
-               "members` shows who votes";
+               "members` shows who votes. With fewer than three nodes, use "
+               "`--for replicas`";
     }
     return awaits_replicas(wait) ? missing_replicas(status) : NULL;
 }

@@ -86,6 +86,9 @@ void consensus_hurry(struct node *node);
  * all that this member has proposed. */
 uint64_t consensus_settle(struct node *node);
 
+/* Returns whether this member's log has never had an entry. */
+bool consensus_is_empty(const struct node *node);
+
 /* Returns the commands of the committed entry at `index` that are not applied
  * yet. False: no such entry. */
 bool consensus_peek(const struct node *node, uint64_t index,

@@ -75,6 +75,11 @@ void consensus_report_refusal(struct node *node)
     parts_role_changed(node);
 }
 
+bool consensus_is_empty(const struct node *node)
+{
+    return raft_last_index(node->consensus->raft) == 0;
+}
+
 uint64_t consensus_settle(struct node *node)
 {
     consensus_propose_batch(node);

@@ -36,7 +36,8 @@ bool merging_awaits_init(const struct node *node)
                node->peer_search != PEER_SEARCH_OTHER_CLUSTER;
     }
     /* Until the log is applied after a start, every cluster looks new. */
-    return node_is_unfounded(node) && node->is_ready;
+    return node_is_unfounded(node) &&
+           (node->is_ready || consensus_is_empty(node));
 }
 
 static int found(struct node *node)

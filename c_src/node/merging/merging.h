@@ -21,8 +21,8 @@ struct node;
 extern const struct part merging_part;
 
 #define MERGING_INIT_ADVICE                                               \
-    "this member has found no cluster; if there has never been one, run " \
-    "`quorate init` once"
+    "this member has found no cluster; if one has run before, check the " \
+    "volume and data_dir, and otherwise run `quorate init` once"
 
 /* Returns whether this member knows of no cluster, and won't found one. */
 bool merging_awaits_init(const struct node *node);

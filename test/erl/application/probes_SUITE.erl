@@ -60,10 +60,11 @@ life_of_pods(Context, Kind) ->
     [Grace] = find(Manifest, "terminationGracePeriodSeconds: (\\d+)"),
     ?assert(list_to_integer(Grace) * 1000 > quorate_leaving:left_ms()),
     First = pod(Context, Manifest, Kind, 1, []),
-    ok = await_probes(First, #{startup => true, liveness => true, readiness => false}),
     [Second, Third] = [pod(Context, Manifest, Kind, N, [First]) || N <- [2, 3]],
     All = [First, Second, Third],
     Well = #{startup => true, liveness => true, readiness => true},
+    [ok = await_probes(Pod, Well#{readiness := false}) || Pod <- All],
+    ?assertMatch({0, _, _}, quorate_ct:run(Context, quorate, ["init"], maps:with([env], First))),
     [ok = await_probes(Pod, Well) || Pod <- All],
     %% A pod that is ready can be used.
     ok = ct_fleet:fill(Third, 10),
@@ -80,7 +81,8 @@ pod(#{work := Work, cookie := Cookie} = Context, Manifest, Kind, N, Others) ->
     Ip = "127.0.0." ++ integer_to_list(N),
     {match, Pairs} = re:run(Manifest, "- name: (QUORATE_\\w+|XDG_DATA_HOME)\n +value: \"(.*)\"",
                             [global, {capture, all_but_first, list}]),
-    Env = [{"RELEASE_NODE", Name ++ "@127.0.0.1"}, {"RELEASE_COOKIE", atom_to_list(Cookie)}
+    Env = [{"RELEASE_NODE", Name ++ "@127.0.0.1"}, {"RELEASE_COOKIE", atom_to_list(Cookie)},
+           {"QUORATE_FOUND", "false"} % as in a release
            | [{Key, case Value of
                         "/" ++ Path -> filename:join([Work, Name, Path]);
                         _ -> lists:flatten(string:replace(Value, "$(POD_IP)", Ip))

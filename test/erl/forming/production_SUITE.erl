@@ -89,7 +89,9 @@ listed_members_wait_for_init(Config) ->
     Names = ["q1", "q2", "q3"],
     Voters = lists:zip(Names, quorate_ct:free_ports(3)),
     [Q1, Q2, Q3] = Members = [quorate_ct:member(Context, Each, Voters, []) || Each <- Names],
-    _ = [quorate_ct:start_member(Context, Member) || Member <- [Q1, Q2]],
+    _ = quorate_ct:start_member(Context, Q1),
+    await(alone, fun() -> says(cli(Config, Q1, ["health"]), "no_cluster") end),
+    _ = quorate_ct:start_member(Context, Q2),
     await(refused, fun() ->
         says(cli(Config, Q1, ["init", "--timeout", "1"]), "members_missing")
     end),
