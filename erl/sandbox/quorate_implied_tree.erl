@@ -22,9 +22,10 @@ add(Given, Options) ->
 %% Elixir has resolved its modules already. In Erlang, `start_link/1' beside `start_link/0' is more
 %% likely to take options than a context.
 decide(Module, Spec, Options) when is_atom(Module) ->
-    case erlang:function_exported(Module, child_spec, 1) of
-        true -> decide(Spec, Spec, Options);
-        false -> {Module, Options#{tree => true}}
+    case {erlang:module_loaded(Module), erlang:function_exported(Module, child_spec, 1)} of
+        {false, _} -> {Module, Options}; % probably a typing error, which is refused at once
+        {true, true} -> decide(Spec, Spec, Options);
+        {true, false} -> {Module, Options#{tree => true}}
     end;
 decide(Given, Spec, Options) ->
     case quorate_spec:parse(Spec) of

@@ -259,7 +259,7 @@ local() ->
     ++ [Q(version, []), Q(status, []), Q(status, [#{consistency => local}]), Q(members, []),
         Q(workers, []), Q2("again", create_sandbox, [local, Spec]),
         Q(create_sandbox, ["local 2", {compat_box, start_link, [x]}, #{timeout => 4000}]),
-        Q2("bad specification", create_sandbox, [local, 42]),
+        Q2("bad specification", create_sandbox, [local, what]),
         Q2("bad options", create_sandbox, [local, Spec, what]),
         Q(sandbox, [local]), Q(sandbox, [local, #{consistency => local}]), Q(sandboxes, []),
         Q(sandboxes, [#{limit => 1}]), Q2("outside", replicate_state, [1]),

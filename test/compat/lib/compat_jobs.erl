@@ -139,7 +139,7 @@ keep_failed(Server) -> keep_failed(Server, refuse).
 
 keep_failed(Server, Function) ->
     ok = act(Server, [{job, pay, {compat_workflow, Function, []},
-                       #{on_failure => keep, max_attempts => 1}}]),
+                       #{on_failure => keep, max_attempts => 1, if_exists => replace}}]),
     await_jobs(Server, fun(Jobs) -> [Status || #{status := Status} <- Jobs] =:= [failed] end).
 
 act(Server, Actions) ->

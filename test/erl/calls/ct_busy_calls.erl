@@ -97,7 +97,7 @@ many_ids(Nodes) ->
     end, [], Nodes ++ [hd(Nodes)]),
     Count = length(All) + 1,
     ?assertEqual(lists:seq(2, Count), lists:sort([N || {_, {ok, N}} <- All])),
-    [{_, {ok, _}}] = add([last]),
+    [{_, {ok, _}}] = add([quorate_server:request_id()]),
     ?assertMatch({ok, [_ | Items]} when length(Items) =:= Count,
                  quorate_server:peek({ct_server, 1}, 30000)),
     ?assertMatch({ok, Items, _} when length(Items) =:= Count,

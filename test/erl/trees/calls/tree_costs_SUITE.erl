@@ -34,6 +34,7 @@ end).
 %% The process in the middle has ended before the collector learns of it.
 a_late_collector_lists_only_running_work(Config) -> on_node(Config, fun() ->
     create([named(busy, 0)]),
+    save(), % the first reading needs the collector
     Test = self(),
     Start = fun(State) ->
         {Middle, Ref} = spawn_monitor(fun() -> exit(spawn(timer, sleep, [infinity])) end),
@@ -245,8 +246,9 @@ a_large_tree_gets_patches(Config) -> on_node(Config, fun() ->
 end).
 
 waking_many_rooms(Config) -> on_node(Config, fun() ->
+    Wake = fun() -> unsaved(a, get) end,
     [begin
-         [Few, Many] = [begin rooms(How, Count), ct_trees:sleep(), used(fun() -> state(a) end) end
+         [Few, Many] = [begin rooms(How, Count), ct_trees:sleep(), used(Wake) end
                         || Count <- [20, 200]],
          ?assert(Many < 15 * Few, {How, Few, Many}),
          ?assertEqual([7], ct_trees:states(players(7)))
