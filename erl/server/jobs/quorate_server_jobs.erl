@@ -227,8 +227,12 @@ time_out_due(Server) ->
 %% the waits whose time is over, and lets jobs follow their namesakes.
 -spec review(Now :: integer(), #server{}) -> #server{}.
 review(Now, Before) ->
-    quorate_server_outbox:note(fun(Outbox) -> quorate_server_namesakes:advance(Now, Outbox) end,
-                               review_runs(Now, Before)).
+    Server = review_runs(Now, Before),
+    Outbox = quorate_server_outbox:get(Server),
+    case quorate_server_namesakes:advance(Now, Outbox) of
+        Outbox -> Server;
+        Advanced -> quorate_server_outbox:note(fun(_) -> Advanced end, Server)
+    end.
 
 review_runs(Now, Before) ->
     Items = quorate_outbox:items(quorate_server_outbox:get(Before)),

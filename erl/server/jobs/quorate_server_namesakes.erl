@@ -43,12 +43,16 @@ has_firing(_, none, _) -> false;
 has_firing(Name, Origin, Outbox) -> quorate_outbox:find(key(Name, Origin, #{}), Outbox) =/= none.
 
 %% @doc Gives each name whose job has ended or given up to the next job, and puts off the others.
--spec advance(Now :: integer(), outbox()) -> outbox().
+-spec advance(Now :: integer(), outbox() | none) -> outbox() | none.
 advance(Now, Outbox) ->
-    Sorted = [Pair || {_, Pair} <- lists:keysort(1, [{map_get(number, Job), Pair}
-                                                     || {_, Job} = Pair <- others(Outbox)])],
-    maps:fold(fun(Name, Others, Before) -> advance(Now, Name, Others, Before) end, Outbox,
-              maps:groups_from_list(fun({_, #{name := Name}}) -> Name end, Sorted)).
+    case others(Outbox) of
+        [] ->
+            Outbox;
+        All ->
+            Sorted = lists:sort(fun({_, #{number := A}}, {_, #{number := B}}) -> A =< B end, All),
+            maps:fold(fun(Name, Others, Before) -> advance(Now, Name, Others, Before) end, Outbox,
+                      maps:groups_from_list(fun({_, #{name := Name}}) -> Name end, Sorted))
+    end.
 
 %% @doc Returns whether an item, or its row in a listing, waits for its namesake.
 -spec is_behind(map()) -> boolean().

@@ -23,7 +23,7 @@ all() ->
      beside_earlier_failures, failures_on_another_node_count, other_code_ends_backoffs,
      retry_takes_all, a_crash_is_named, a_tree_is_rolled_back, a_server_is_rolled_back,
      the_rebalancer_avoids_broken_code, a_silent_worker_is_no_evidence,
-     a_skipped_conversion_warns, trees_crash_after_their_start, a_prefix_is_changed,
+     an_adapter_must_convert, trees_crash_after_their_start, a_prefix_is_changed,
      after_start_hangs, trees_keep_arriving].
 
 init_per_testcase(Case, Config) -> [{context, quorate_ct:start(Case)} | Config].
@@ -152,14 +152,12 @@ a_silent_worker_is_no_evidence(Config) ->
     _ = passes(Config, A).
 
 %% The module is its own adapter, which the release therefore changes.
-a_skipped_conversion_warns(Config) ->
+an_adapter_must_convert(Config) ->
     [A] = cluster(Config, ["a"], []),
     Options = ?WAIT#{tree => #{children => #{room => room}}},
     {ok, _} = quorate_ct:call(A, quorate, create_sandbox, [lobby, {room, start_link, []}, Options]),
     New = replace(Config, A, edited_room, []),
-    ?awaitMatch({ok, 0}, quorate_ct:call(New, quorate, call, [lobby, get])),
-    ok = says(0, ["warning: .* lobby: code_change of room was skipped"],
-              wait(Config, New, "starts")).
+    ok = says(75, ["lobby.*needs_converted_by"], wait(Config, New, "starts")).
 
 trees_crash_after_their_start(Config) ->
     [A, B] = cluster(Config, ["a", "b"], [{settings, #{rebalance => none}}]),
