@@ -31,7 +31,8 @@ int arguments_tree(struct bytes raw, struct api_request *request,
 /* A module alone can't be started with a context. */
 bool api_creates_tree(const struct api_request *request)
 {
-    return request->type != API_CHANGE_SANDBOX &&
+    return (request->type == API_CREATE_SANDBOX ||
+            request->type == API_ENSURE_SANDBOX) &&
            (request->has_tree || (term_atom(request->spec).size > 0 &&
                                   !term_has(request->options, "isolation")));
 }

@@ -29,7 +29,7 @@ test_modules(Suite) ->
     Named = [Atom || {_, Atom} <- Atoms, lists:prefix("ct_", atom_to_list(Atom)),
                      code:which(Atom) =/= non_existing],
     lists:usort([Suite, ?MODULE, ct_plant, ct_door, ct_counter, ct_releases, quorate_ct,
-                 test_cluster, test_time, ct, ct_logs, ct_util | Named]).
+                 ct_bare_tree, test_cluster, test_time, ct, ct_logs, ct_util | Named]).
 
 %% That node sees other files.
 load(Node, Tests) ->
