@@ -126,10 +126,12 @@ end).
 
 no_snapshot_midway(Config) -> on_node(Config, fun() ->
     create([named(a, 0), named(b, 0)]),
+    ok = ct_trees:save(),
+    Before = quorate:recover_state(tree),
     Run = half_transfer(fun() -> gen_server:call(b, add) end, ?SAVE),
     Runner = reached(),
     ?assertEqual({error, timeout}, quorate:checkpoint_now(tree, #{timeout => 200})),
-    ?assertEqual({{error, not_found}, 0}, {quorate:recover_state(tree), unsaved(b, get)}),
+    ?assertEqual({Before, 0}, {quorate:recover_state(tree), unsaved(b, get)}),
     Runner ! go,
     ?assertEqual({ok, 1}, result(Run))
 end).

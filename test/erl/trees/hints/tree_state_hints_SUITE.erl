@@ -10,6 +10,8 @@
 -import(ct_plant, [named/2, server/2]).
 -import(ct_trees, [cycle/0, call/2, state/1, save/0]).
 
+%% Their cure is found in the debug information of a module's file.
+-define(HOST_CASES, [a_task_is_restarted, a_state_is_loaded_again, check_gives_the_same]).
 -include("../ct_trees.hrl").
 
 -define(TREE, #{tree => true}).
@@ -20,10 +22,10 @@ cases() ->
     [a_founder_leaves, a_founder_is_guarded, a_founder_of_a_child, other_monitors,
      a_monotonic_time, a_late_monotonic_time, other_numbers,
      an_anonymous_function, other_functions,
-     a_linked_task, a_task_is_restarted, other_tasks,
-     a_state_from_a_database, a_state_is_loaded_again, other_first_states,
-     beside_a_debugger, check_gives_the_same, a_hint_is_logged_once, a_setting_accepts_a_hint, new_code_ends_a_hint,
-     each_message_is_complete].
+     a_linked_task, other_tasks,
+     a_state_from_a_database, other_first_states,
+     beside_a_debugger, a_hint_is_logged_once, a_setting_accepts_a_hint,
+     new_code_ends_a_hint, each_message_is_complete].
 
 %% founder
 
