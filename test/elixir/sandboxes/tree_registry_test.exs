@@ -141,8 +141,7 @@ defmodule Quorate.TreeRegistryTest do
       receive do: ({:DOWN, ^ref, _, _, _} -> :ok)
     end
 
-    {:ok, report} =
-      Quorate.Tree.check({Room, "x"}, [], fn _ -> Room.run("x", work) end)
+    {:ok, report} = Quorate.Tree.check({Room, "x"}, [], fn _ -> Room.run("x", work) end)
 
     assert [%{type: :task, name: "Quorate.TreeRegistryTest.Room"}] = report.interrupted
   end

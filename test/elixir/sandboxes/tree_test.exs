@@ -130,8 +130,7 @@ defmodule Quorate.TreeTest do
                  for {key, fun} <- changes, do: Box.put(key, fun)
                end)
 
-      assert [%{path: [_, 2], field: [:state, :owner, 2], reason: :atomics}] =
-               report.not_carried
+      assert [%{path: [_, 2], field: [:state, :owner, 2], reason: :atomics}] = report.not_carried
 
       assert %{status: :carried} = Enum.find(report.children, &(&1.path == [:count]))
 

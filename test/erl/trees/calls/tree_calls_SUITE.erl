@@ -194,7 +194,9 @@ the_root_decides_the_end(Config) -> on_node(Config, fun() ->
     GivesUp = monitor(process, create(ct_plant:tree([server(a, 0)], #{intensity => 0}))),
     {ok, 1} = saved(a, add),
     kill(pid(a)),
-    receive {'DOWN', GivesUp, _, _, Reason} -> ?assertEqual(reached_max_restart_intensity, Reason) end,
+    receive {'DOWN', GivesUp, _, _, Cause} ->
+        ?assertEqual(reached_max_restart_intensity, Cause)
+    end,
     ?assertEqual(1, state(a))
 end).
 

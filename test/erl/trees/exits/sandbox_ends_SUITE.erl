@@ -81,7 +81,8 @@ other_restarts_undo_nothing(Config) -> on_node(Config, fun() ->
     ?awaitMatch(ok, quorate:checkpoint_now(tree, ?WAIT)),
     ?assertEqual({#{a => 1}, true}, {checkpoint(), is_process_alive(Root)}),
     Server = create(counter(), ?CHECKPOINTS),
-    ok = gen_server:call(Server, fun(_) -> {ok, _} = start_supervisor(#{state => undefined}), 7 end),
+    ok = gen_server:call(Server,
+                         fun(_) -> {ok, _} = start_supervisor(#{state => undefined}), 7 end),
     restart_a(),
     _ = sys:get_state(quorate_restart_watch),
     ?assertEqual({7, true}, {checkpoint(), is_process_alive(Server)})

@@ -18,7 +18,8 @@
 
 cases() ->
     [one_list_has_all_hints,
-     handles_in_replies, handles_in_messages, a_monitor_of_another_tree, what_init_began_stays_ended, a_call_back, trees_call_each_other,
+     handles_in_replies, handles_in_messages, a_monitor_of_another_tree,
+     what_init_began_stays_ended, a_call_back, trees_call_each_other,
      a_call_in_one_direction, a_sandbox_has_the_same_id,
      a_missing_tree_is_explained, a_fresh_child_sends, a_monitor_of_nodes, a_timer_of_a_task,
      a_loop_wakes_forever, calls_bypass_quorate, no_false_hints,

@@ -307,8 +307,8 @@ each_exception_has_a_hint(_) ->
     ?assertMatch([<<"| A timer has changed", _/binary>>, <<"| A process returns to", _/binary>>],
                  [Row || Row <- Rows, not lists:any(IsReported, Names(Row))]),
     Named = [binary_to_atom(Name) || Row <- Rows, Name <- Names(Row)],
-    ?assertEqual([], [unsaved_cast, missed_broadcast, interrupted_work, local_storage, called_by_pid,
-                      looked_up_pid, duplicate_child] -- Named).
+    ?assertEqual([], [unsaved_cast, missed_broadcast, interrupted_work, local_storage,
+                      called_by_pid, looked_up_pid, duplicate_child] -- Named).
 
 %% Helpers
 
