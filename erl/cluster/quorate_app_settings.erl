@@ -299,9 +299,11 @@ with_environment(Settings, Defaults, #{data_dir := Dir} = Own) ->
                #{} -> []
            end,
     %% Whoever reaches the member and has the cookie can run code on the node through it.
-    Local = [{"QUORATE_ONLY_LOCAL", "true"}
-             || maps:get(is_closed, Defaults, false), not is_map_key(listen, Settings),
-                map_get(members, Own) ++ map_get(join, Own) =:= []],
+    Local = case {Defaults, Own} of
+                {#{is_closed := true}, #{members := [], join := []}}
+                  when not is_map_key(listen, Settings) -> [{"QUORATE_ONLY_LOCAL", "true"}];
+                _ -> []
+            end,
     case Cluster ++ Hold ++ Zone ++ Local of
         [] -> Own;
         Variables -> Own#{environment => Variables}

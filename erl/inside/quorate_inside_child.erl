@@ -111,8 +111,10 @@ order(resume, Parent) ->
     resume(Parent);
 order({checkpoint, Number, Timers}, Before) ->
     {Result, Parent} = read(look(Before)),
-    _ = element(1, Result) =:= ok andalso has_restarts(Parent) andalso finish(child_restarted),
-    ok = quorate_inside:checkpointed(Number, Timers, Result),
+    ok = case element(1, Result) =:= ok andalso has_restarts(Parent) of
+             true -> finish(child_restarted);
+             false -> quorate_inside:checkpointed(Number, Timers, Result)
+         end,
     Parent#parent{reductions = reductions(Parent)};
 order({options, Options}, #parent{options = #{checkpoint := #{}}} = Parent) ->
     Parent#parent{options = Options};

@@ -57,8 +57,11 @@ await(Request, Until) ->
     end.
 
 fate({Id, Wrapper}, Until) ->
-    Ms = quorate_deadline:left(Until),
-    case Ms > ?PAUSE_MS andalso quorate_client:sandbox(Id, #{timeout => Ms}) of
+    Answer = case quorate_deadline:left(Until) of
+                 Ms when Ms > ?PAUSE_MS -> quorate_client:sandbox(Id, #{timeout => Ms});
+                 _ -> {error, timeout}
+             end,
+    case Answer of
         {error, not_found} -> ended;
         {ok, #{status := stopping}} -> ended;
         {ok, #{status := {failed, ended_in_deployment}}} -> ended;

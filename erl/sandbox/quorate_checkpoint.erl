@@ -120,8 +120,8 @@ from_now() -> erlang:monotonic_time(second) + 1.
 -spec restarted(tree(), since(), Until :: integer()) -> [pid()].
 restarted({_, Pid, Children}, Since, Until) ->
     Get = fun() -> restarts(sys:get_state(Pid, quorate_deadline:left(Until))) end,
-    Own = [At || At <- unless_ended(Pid, Get), Since =:= start orelse At >= Since],
-    [Pid || Own =/= []] ++ [Each || {_, Tree} <- Children, Each <- restarted(Tree, Since, Until)];
+    Own = [Pid || At <- unless_ended(Pid, Get), Since =:= start orelse At >= Since],
+    lists:uniq(Own) ++ [Each || {_, Tree} <- Children, Each <- restarted(Tree, Since, Until)];
 restarted(_, _, _) ->
     [].
 

@@ -482,8 +482,10 @@ check_restarts(Tree, {Id, Since}, Timeout) ->
         [] ->
             ok;
         [Supervisor | _] ->
-            _ = [Sandbox ! {child_restarted, Supervisor}
-                 || {ok, Sandbox, _} <- [quorate_node_table:sandbox(Id)]],
+            _ = case quorate_node_table:sandbox(Id) of
+                    {ok, Sandbox, _} -> Sandbox ! {child_restarted, Supervisor};
+                    _ -> ok
+                end,
             exit({restarting, Supervisor})
     end.
 

@@ -50,7 +50,7 @@ try deletion_is_not_shown erl/server/subscriptions/quorate_server_subscriber.erl
     's/^show(deleted, _, #subscriber{seen = {initial, _}} = /show(deleted, _, /' \
     bank 'the subscribers'
 try result_stays erl/server/outbox/quorate_server_results.erl \
-    's/^    quorate_outbox:remove(Key, Outbox)\./    Outbox./' \
+    's/ quorate_outbox:remove(Key, Outbox))\./ Outbox)./' \
     bank '{job,'
 try copy_is_applied erl/server/messages/quorate_server_receiver.erl 's/when Number =< Last/when Number < Last/' \
     bank '{message,'

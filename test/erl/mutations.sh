@@ -232,7 +232,7 @@ try relay_overtakes_another $relay 's/Ref = quorate_remote:monitor(Pid, /Ref = q
 try tree_end_is_not_written erl/tree/wrapper/quorate_tree_ending.erl 's/Map#{finished =>/Map#{ignored =>/' \
     tree_relay_SUITE an_acknowledged_stop_is_final
 try tree_read_is_undone erl/tree/names/quorate_tree_relay_protocol.erl \
-    's/^is_saved({call, _}, #{durable := true}) ->/is_saved({call, {read, _}}, _) -> false; &/' \
+    's/^is_saved({call, _}, _) ->/is_saved({call, {read, _}}, _) -> false; &/' \
     tree_chaos_SUITE no_money_is_lost
 try tree_change_counts_as_read erl/tree/wrapper/quorate_tree_changes.erl \
     's/false -> Wrapper#wrapper{is_acknowledged = false}/false -> Wrapper/' \
