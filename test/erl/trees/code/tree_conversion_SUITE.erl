@@ -216,7 +216,8 @@ workers_of_handle_continue(Config) -> on_node(Config, fun() ->
          sleep(),
          game(1, "#{n => map_get(n, Arg), new => key}", []),
          persistent_term:put(?MODULE, After),
-         ?assertEqual([#{n => N, new => key} || N <- [10, 20, 30, 40]], ct_trees:states(pool))
+         ?assertEqual([#{n => N, new => key} || N <- [10, 20, 30, 40]], ct_trees:states(pool),
+                      {Before, After, ct_trees:aside()})
      end || Before <- [0, 30], After <- [{0, #{}}, {30, #{}}, {30, #{option => new}}]]
 end).
 
