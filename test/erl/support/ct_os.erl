@@ -2,7 +2,7 @@
 %% Finds processes of the operating system, and their CPU time.
 -module(ct_os).
 
--export([parent/1, children/1, cpu_ms/1, member_os_pid/2]).
+-export([parent/1, children/1, descendants/1, cpu_ms/1, member_os_pid/2]).
 
 stat(OsPid) ->
     {ok, Text} = file:read_file(lists:concat(["/proc/", OsPid, "/stat"])),
@@ -11,8 +11,19 @@ stat(OsPid) ->
 parent(OsPid) -> binary_to_integer(lists:nth(2, stat(OsPid))).
 
 children(OsPid) ->
-    [Child || Name <- filelib:wildcard("[0-9]*", "/proc"), Child <- [list_to_integer(Name)],
-              try parent(Child) =:= OsPid catch error:_ -> false end].
+    [Child || {Child, Parent} <- parents(), Parent =:= OsPid].
+
+descendants(OsPids) -> descendants(OsPids, parents()).
+
+descendants([], _) ->
+    [];
+descendants(OsPids, Parents) ->
+    Children = [Child || {Child, Parent} <- Parents, lists:member(Parent, OsPids)],
+    Children ++ descendants(Children, Parents).
+
+parents() ->
+    [{OsPid, catch parent(OsPid)}
+     || Name <- filelib:wildcard("[0-9]*", "/proc"), OsPid <- [list_to_integer(Name)]].
 
 cpu_ms(OsPids) ->
     lists:sum([binary_to_integer(hd(string:lexemes(Text, " ")))

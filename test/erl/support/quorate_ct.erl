@@ -621,8 +621,11 @@ handle_call({await_exit, Name}, From, #state{ended = Ended, waiting = Waiting} =
 handle_call({end_all, Except}, _, #state{running = Running, peers = Peers} = State) ->
     Mine = [{Port, Name, OsPid} || {Port, {Name, OsPid}} <- maps:to_list(Running),
                                    not lists:member(Name, Except)],
+    %% An embedded member outlives its node for a moment, and still writes to its directory.
+    Below = ct_os:descendants(maps:values(Peers)),
     ok = lists:foreach(fun(OsPid) -> signal(OsPid, "KILL") end,
-                       [OsPid || {_, _, OsPid} <- Mine] ++ maps:values(Peers)),
+                       [OsPid || {_, _, OsPid} <- Mine] ++ maps:values(Peers) ++ Below),
+    true = await({ended, Below}, fun() -> not lists:any(fun is_os_process/1, Below) end),
     Ended = [receive {Port, {exit_status, Status}} -> {Name, Status} end
              || {Port, Name, _} <- Mine],
     _ = [receive {'DOWN', _, process, Peer, _} -> ok end || Peer <- maps:keys(Peers)],
