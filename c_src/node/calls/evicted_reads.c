@@ -104,8 +104,12 @@ bool request_accepts_read(struct node *node, struct request *request,
         request_check_again(node, request);
         return false;
     }
-    /* Replicas take a write-back only for a loaded sandbox. */
-    if (done->rv == ERR_BUSY || done->rv == ERR_NOT_FOUND) {
+    /* Replicas take a write-back only for a loaded sandbox. And the database
+     * expects a row for each id that isn't loaded, although one that has never
+     * run may have none. */
+    if (done->rv == ERR_BUSY || done->rv == ERR_NOT_FOUND ||
+        (done->rv == ERR_CORRUPT &&
+         !request->evicted->entry.record.sandbox.has_run)) {
         evicted_read_end(request);
         request->evicted_reads = READS_MAX;
         request_check_again(node, request);

@@ -17,7 +17,8 @@ suite() -> [{timetrap, {seconds, 120}}].
 all() ->
     [after_a_kill, after_deployments, the_row_knows_before_the_holder, a_renewal_writes_nothing,
      an_ephemeral_lock_has_a_row_while_it_is_held,
-     an_outage_grants_nothing, an_adopted_cluster_renews_nothing, a_lost_row_is_reported].
+     an_outage_grants_nothing, an_adopted_cluster_renews_nothing, a_lost_row_is_reported,
+     an_evicted_lock_may_never_have_had_a_row].
 
 init_per_suite(Config) -> ct_database:open(?MODULE, Config).
 
@@ -140,6 +141,29 @@ a_lost_row_is_reported(Config) ->
          ok = ask(At, quorate, retry_sandbox, [Id]),
          ?assertEqual(error, maps:find(state, acquire(At, Id)))
      end || Id <- [<<"asked">>, <<"unasked">>]].
+
+%% A lock whose first call has failed may get no row. Here it is deleted instead, which also begins
+%% a generation, as a promotion does.
+an_evicted_lock_may_never_have_had_a_row(Config) ->
+    {Node, At} = start(Config, [{settings, #{sleeping_max => 0}}]),
+    sql(Config, "CREATE FUNCTION quorate.refuse() RETURNS trigger LANGUAGE plpgsql AS "
+                "'BEGIN RAISE disk_full; END'; "
+                "CREATE TRIGGER refuse BEFORE INSERT ON quorate.states FOR EACH ROW "
+                "WHEN (NEW.id = 'new') EXECUTE FUNCTION quorate.refuse()"),
+    ?assertMatch({error, _}, locks(At, acquire_lock, [<<"new">>, #{ttl => 1000}])),
+    sql(Config, "DROP TRIGGER refuse ON quorate.states"),
+    _ = released(At, <<"other">>, gone),
+    ct_takeover:await_sql(Config, "SELECT count(*) FROM quorate.evicted", "2"),
+    Generation = sql(Config, "SELECT generation FROM quorate.clusters"),
+    sql(Config, "DELETE FROM quorate.states WHERE id IN ('new', 'other')"),
+    ct_takeover:await_sql(Config, ["SELECT generation > ", Generation, " FROM quorate.clusters"],
+                          "t"),
+    _ = ct_database:await_status(Node, ready),
+    %% Until its bucket is checked, a read loads the lock.
+    lists:foreach(fun(_) ->
+        ?awaitMatch(#{locks_evicted := 2}, ask(At, quorate, status, [])),
+        ?assertEqual({error, not_found}, read(At, <<"new">>))
+    end, lists:seq(1, 20)).
 
 start(Config, Settings) ->
     Node = ct_takeover:start(Config, Settings),
