@@ -112,6 +112,11 @@ void postgres_submit(struct node *node, const struct state_send *send)
          map_get(&postgres->requests, ticket_of(&request)) != NULL)) {
         return;
     }
+    /* The standby may not be recorded yet: see awaits_synchronous(). */
+    if (postgres_status(node) == POSTGRES_STARTING &&
+        postgres->watch.look.server.is_synchronous) {
+        return;
+    }
     /* A merge seals each state first. Its target later deletes the rows, but
      * only if the database names it. */
     if (!is_down && request.kind == STATE_KIND_PROMISE && !request.is_move &&

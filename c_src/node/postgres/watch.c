@@ -183,6 +183,21 @@ static void note(struct node *node, const struct pg_cluster *row)
     }
 }
 
+/* Returns whether commits wait for a standby, but the log or the terms don't
+ * say so yet. A promotion would then need an operator, so a generation begins
+ * to serve only afterwards. */
+static bool awaits_synchronous(const struct node *node,
+                               const struct pg_cluster *row)
+{
+    const struct watch *watch = &node->postgres->watch;
+
+    return watch->look.server.is_synchronous &&
+           watch->status != POSTGRES_READY &&
+           (!node->machine.database.server.is_synchronous ||
+            (row->terms.obstacle == PG_OBSTACLE_NONE &&
+             !row->terms.is_synchronous));
+}
+
 static void judge_current(struct node *node, const struct pg_cluster *row)
 {
     struct watch *watch = &node->postgres->watch;
@@ -197,6 +212,9 @@ static void judge_current(struct node *node, const struct pg_cluster *row)
     if (node->machine.database.server.is_synchronous &&
         !watch->look.server.is_synchronous) {
         set_status(node, POSTGRES_STARTING, "commits are asynchronous now");
+    } else if (awaits_synchronous(node, row)) {
+        set_status(node, POSTGRES_STARTING,
+                   "the leader has yet to record the synchronous standby");
     } else {
         set_status(node, POSTGRES_READY, "");
     }
@@ -348,15 +366,10 @@ static uint32_t pause_ticks(const struct node *node, enum pg_action done)
 {
     const struct watch *watch = &node->postgres->watch;
 
-    if (watch->status != POSTGRES_READY) {
-        return watch->action == PG_ACTION_CLAIM && done != PG_ACTION_CLAIM
-                   ? 0
-                   : RETRY_TICKS;
-    }
-    if (!rule_applies(node)) {
+    if (watch->status == POSTGRES_READY && !rule_applies(node)) {
         return TICKS_A_SECOND;
     }
-    return watch->action == PG_ACTION_BEAT && done != PG_ACTION_BEAT
+    return watch->action != PG_ACTION_NONE && watch->action != done
                ? 0
                : RETRY_TICKS;
 }

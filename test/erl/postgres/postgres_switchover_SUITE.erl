@@ -14,7 +14,8 @@ suite() -> [{timetrap, {seconds, 180}}].
 
 all() ->
     [nothing_is_lost, a_write_is_lost, a_deletion_is_lost, a_member_has_restarted,
-     a_successor_may_have_begun, an_adoption_is_lost, a_move_by_dump].
+     a_successor_may_have_begun, an_adoption_is_lost, a_move_by_dump,
+     no_write_precedes_the_record_of_a_standby].
 
 init_per_testcase(Case, Given) ->
     Config = ct_database:open(Case, Given),
@@ -36,6 +37,27 @@ nothing_is_lost(Config) ->
     ?assertEqual({ok, ok}, call(B, a, {add, next})),
     ?assertEqual([{ok, [next, last, first]}, {ok, [last]}, {ok, []}],
                  [call(A, Key, items) || Key <- [a, b, gone]]).
+
+%% Otherwise a promotion right after that write would need an operator. The deletion by SQL begins
+%% a generation, as a new cluster does.
+no_write_precedes_the_record_of_a_standby(Config) ->
+    ok = test_postgres:set(server(Config), "synchronous_standby_names", "*"),
+    Node = one(Config, []),
+    {ok, ok} = call(Node, gone, {add, first}),
+    Generation = sql(Config, "SELECT generation FROM quorate.terms"),
+    _ = sql(Config, "CREATE TABLE quorate.writes (generation bigint, synchronous boolean); "
+                    "GRANT ALL ON quorate.writes TO quorate; "
+                    "CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN "
+                    "INSERT INTO quorate.writes SELECT generation, synchronous FROM quorate.terms; "
+                    "RETURN NEW; END'; "
+                    "CREATE TRIGGER note BEFORE UPDATE ON quorate.states FOR EACH ROW "
+                    "EXECUTE FUNCTION note(); "
+                    "DELETE FROM quorate.states WHERE id = 'ct_takeover/gone'"),
+    true = quorate_ct:await(written, fun() ->
+        _ = call(Node, a, {add, next}),
+        sql(Config, ["SELECT max(generation) > ", Generation, " FROM quorate.writes"]) =:= <<"t">>
+    end),
+    ?assertEqual(<<"t">>, sql(Config, "SELECT bool_and(synchronous) FROM quorate.writes")).
 
 %% Only the follower knows of it.
 a_write_is_lost(Config) ->
