@@ -19,10 +19,26 @@
 /* Reads the state for a request, and has the replicas refuse all earlier
  * epochs: nothing is acknowledged here after the export. */
 struct taking {
+    struct list link; /* in merging->takings */
     struct states_task states;
     uint64_t request; /* its number */
     bool is_of_copy;  /* whose versions are not those of the sandbox */
 };
+
+static void forget(struct taking *taking)
+{
+    list_remove(&taking->link);
+    mem_free(taking);
+}
+
+void merging_export_close(struct node *node)
+{
+    struct list *first;
+
+    while ((first = list_take_first(&node->merging->takings)) != NULL) {
+        mem_free(LIST_ENTRY(first, struct taking, link));
+    }
+}
 
 /* Appends `{ok, Record, Epoch`, of a tuple with this many further elements. */
 static void put_sandbox(struct buf *result, const struct sandbox *sandbox,
@@ -85,7 +101,7 @@ static void taken(struct node *node, struct states_task *states,
     bool has_record;
     int rv;
 
-    mem_free(taking);
+    forget(taking);
     if (request == NULL) {
         return;
     }
@@ -121,6 +137,8 @@ static void start_taking(struct node *node, struct request *request,
         return;
     }
     node->merging->suspended_ms = node->now_ms; /* the merge makes progress */
+    list_init(&taking->link);
+    list_append(&node->merging->takings, &taking->link);
     taking->states.done = taken;
     taking->request = request->number;
     taking->is_of_copy = registry_id_is_reserved(seal->id);
@@ -129,7 +147,7 @@ static void start_taking(struct node *node, struct request *request,
     seal->user = (uint64_t)(uintptr_t)&taking->states;
     rv = states_start(node, seal);
     if (rv != 0) {
-        mem_free(taking);
+        forget(taking);
         request_fail(node, request, rv);
     }
 }

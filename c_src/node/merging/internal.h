@@ -29,8 +29,9 @@ struct merging {
     /* Clusters that stay apart, as the node has told ... */
     uint64_t apart[MERGE_OPEN_MAX];
     size_t apart_count;
-    uint64_t apart_ms;  /* ... then */
-    bool is_restarting; /* the process ends, to start as a new member */
+    uint64_t apart_ms;   /* ... then */
+    bool is_restarting;  /* the process ends, to start as a new member */
+    struct list takings; /* export.c: the seals that are under way */
 };
 
 extern const struct handler target_handlers[];
@@ -52,6 +53,8 @@ bool merging_has_grown(const struct node *node);
  * it: the members that it knows may be gone, or have merged into another
  * cluster. */
 bool merging_is_unjoined(const struct node *node);
+
+void merging_export_close(struct node *node);
 
 /* target_file.c: stores the identity of a member of the target. ERR_MALFORMED;
  * errors of the disk. */

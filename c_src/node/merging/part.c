@@ -69,6 +69,11 @@ static void tick(struct node *node)
     cluster_info_tick(node);
 }
 
+static void open_merging(struct node *node)
+{
+    list_init(&node->merging->takings);
+}
+
 static void role_changed(struct node *node)
 {
     node->merging->is_growing = false;
@@ -100,6 +105,8 @@ const struct part merging_part = {
     .handlers = PART_HANDLERS(target_handlers, source_handlers, export_handlers,
                               cluster_info_handlers, founding_handlers),
     .metrics = merging_metrics,
+    .open = open_merging,
+    .close = merging_export_close,
     .tick = tick,
     .event = on_event,
     .role_changed = role_changed,
