@@ -7,7 +7,7 @@
 -module(quorate_merge).
 
 -export([decide/2, rank/1, look/1, is_look/1, versions_fit/2]).
--export([was_succeeded/2, was_merged/2, reach/1, know_address/2, introduce/3]).
+-export([was_succeeded/2, was_merged/2, is_abandoned/1, reach/1, know_address/2, introduce/3]).
 
 -export_type([look/0, decision/0]).
 
@@ -64,7 +64,7 @@ decide(Mine, Other) ->
 %% @doc Orders clusters: the lowest is the best target. Several voters win, then data, then age.
 -spec rank(look()) -> tuple().
 rank(#{cluster := Cluster, has_grown := HasGrown} = Look) ->
-    {not HasGrown, not maps:get(has_data, Look, true), maps:get(founders, Look, none) =/= none,
+    {not HasGrown, not has_data(Look), maps:get(founders, Look, none) =/= none,
      not maps:get(may_vote, Look, true), maps:get(born, Look, 0), Cluster}.
 
 %% @doc Asks a member about its cluster.
@@ -117,6 +117,13 @@ was_succeeded(_, _) ->
 -spec was_merged(Ours :: #{cluster := binary() | none, _ => _}, Theirs :: look()) -> boolean().
 was_merged(#{cluster := Ours}, #{wards := Merged}) ->
     lists:keymember(Ours, 1, Merged).
+
+%% @doc Returns whether our member has nothing, and has lost the only voter of its cluster. It may
+%% leave alone: if that voter returns, it merges without this member.
+-spec is_abandoned(Ours :: look()) -> boolean().
+is_abandoned(#{has_data := false, has_grown := false, leads := false, quorum := false,
+               phase := works, awaits := 0}) -> true;
+is_abandoned(_) -> false.
 
 %% @doc Adds the address of another node's member to the table that replaces epmd, if this
 %% node was started with it.
@@ -240,8 +247,15 @@ must_stay(#{has_grown := HasGrown, agreed := Agreed} = Look, #{cluster := Other}
         andalso (HasGrown orelse maps:get(is_listed, Look, false) orelse ancestors(Look) =/= []).
 
 %% The node of the source's leader carries out the merge.
-if_leading(#{leads := true}, Other) -> if_running(Other);
-if_leading(#{leads := false}, _) -> stays.
+if_leading(#{leads := true}, Other) ->
+    if_running(Other);
+if_leading(Mine, Other) ->
+    case is_abandoned(Mine) andalso (map_get(has_grown, Other) orelse has_data(Other)) of
+        true -> if_running(Other);
+        false -> stays
+    end.
+
+has_data(Look) -> maps:get(has_data, Look, true).
 
 if_running(#{phase := works, quorum := true}) -> merges;
 if_running(#{}) -> later.

@@ -12,6 +12,7 @@
 #include "node/partitions/partitions.h"
 #include "node/postgres/postgres.h"
 #include "node/shared/metric_read.h"
+#include "node/states/states.h"
 #include "registry/evicted.h"
 
 /* A member is welcomed sooner by the cluster that takes it in. */
@@ -134,10 +135,12 @@ static void put_info(struct node *node, const struct api_request *api,
     pair_u64(&map, "voters", now->voter_count);
     pair_bool(&map, "has_grown",
               merging_has_grown(node) && !postgres_is_held(node));
-    /* Until the log is applied after a start, every cluster looks empty. */
-    pair_bool(&map, "has_data",
-              !registry_has_no_sandbox(&node->machine.registry) ||
-                  !node->is_ready);
+    /* Until the log is applied after a start, every cluster looks empty. And a
+     * member without a leader may hold states whose creation it has missed. */
+    pair_bool(
+        &map, "has_data",
+        !registry_has_no_sandbox(&node->machine.registry) || !node->is_ready ||
+            (!consensus_has_quorum(node) && !states_store_is_empty(node)));
     pair_bool(&map, "may_vote", node->settings->vote);
     pair_u64(&map, "born", node->machine.first_epoch);
     pair_u64(&map, "members", node->members.count);

@@ -18,7 +18,7 @@ suite() ->
 
 all() ->
     [an_empty_node_joins_the_data_and_leaves_no_record, the_older_wins_unless_it_never_saved,
-     an_older_runner_is_not_the_target,
+     an_older_runner_is_not_the_target, a_node_leaves_an_empty_cluster_without_its_voter,
      a_failing_merge_is_critical_and_a_big_one_completes, an_empty_node_waits_for_peers,
      a_boot_ends_after_a_merge | [many_nodes_join || os:getenv("JOINS") =/= false]].
 
@@ -74,6 +74,22 @@ an_older_runner_is_not_the_target(Config) ->
     _ = await_one([Runner, Server]),
     ?assertMatch(#{cluster := Cluster}, look(Server)),
     [kept(Server, Box) || Box <- Boxes].
+
+a_node_leaves_an_empty_cluster_without_its_voter(Config) ->
+    [Voter, Left] = ct_nodes:by_age([start(Config, Name) || Name <- ["la", "lb"]]),
+    ok = connect([Voter, Left]),
+    _ = await_one([Voter, Left]),
+    #{cluster := Cluster} = look(Voter),
+    true = await(joined, fun() ->
+        maps:with([cluster, quorum, has_data], look(Left))
+            =:= #{cluster => Cluster, quorum => true, has_data => false}
+    end),
+    ok = quorate_ct:kill_node(?config(context, Config), Voter),
+    Server = start(Config, "lc"),
+    Box = create(Server, box),
+    ok = connect([Left, Server]),
+    _ = await_one([Left, Server]),
+    kept(Left, Box).
 
 %% 3 MiB of specifications.
 a_failing_merge_is_critical_and_a_big_one_completes(Config) ->

@@ -9,6 +9,7 @@
 all() ->
     [the_greater_number_goes, several_voters_stay, who_agreed_goes,
      who_waits_for_a_cluster_that_went_over, who_is_taken_in_by_none, members_of_one_name,
+     an_empty_member_leaves_a_lost_voter,
      voters_win_then_data_then_age, no_data_goes_to_an_old_cluster,
      a_restored_cluster_stays_apart_from_a_recovered_one, the_wait_for_peers_is_bounded].
 
@@ -45,6 +46,14 @@ who_is_taken_in_by_none(_) ->
     Stray = Waits#{stray => true},
     ?assertEqual(merges, decide(Stray, look(<<1>>, #{}))),
     ?assertEqual(later, decide(Stray, look(<<1>>, #{quorum => false}))).
+
+an_empty_member_leaves_a_lost_voter(_) ->
+    Left = new(<<1>>, #{has_data => false, leads => false, quorum => false, born => 2}),
+    ?assertEqual(merges, decide(Left, new(<<2>>, #{}))),
+    ?assertEqual(later, decide(Left, new(<<2>>, #{quorum => false}))),
+    ?assertEqual(stays, decide(Left, new(<<2>>, #{has_data => false, born => 1}))),
+    [?assertEqual({Key, stays}, {Key, decide(Left#{Key => true}, new(<<2>>, #{born => 1}))})
+     || Key <- [has_data, has_grown, quorum, is_listed]].
 
 %% On two hosts, where each node would reach its own one.
 members_of_one_name(_) ->
