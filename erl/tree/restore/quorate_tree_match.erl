@@ -19,8 +19,8 @@ children(#proc{saved = {restore, #{children := Entries} = Entry}, children = Chi
          IsLast) when map_size(Entries) > 0 ->
     Free = [Each || {_, #proc{saved = none}} = Each <- maps:to_list(Children)],
     Ways = case IsLast of
-               true -> [pid, id, name, hash, module, request, module, grown, stopped];
-               false -> [pid, id, name, hash, module, request, module, grown]
+               true -> [pid, id, name, hash, module, request, module, grown, module, stopped];
+               false -> [pid, id, name, hash, module, request, module, grown, module]
            end,
     Sorted = lists:sort([{is_map_key(start, Each), Key} || {Key, Each} <- maps:to_list(Entries)]),
     {Pairs, Left, Unknown} =
@@ -46,15 +46,28 @@ pair(Way, {Pairs, Entries, Procs}) ->
     Found = [Pair || {Sign, Some} <- maps:to_list(Saved), Sign =/= none,
                      #{Sign := Candidates} <- [Running],
                      Way =/= module orelse length(Some) =:= length(Candidates),
-                     Pair <- zip(Some, Candidates), fits(Pair),
-                     Way =/= grown orelse has_grown(Pair)],
+                     Pair <- zip(Way, Some, Candidates), fits(Pair)],
     {[{Key, with_entry(Way, Entry, Proc#proc{request_of_init = none})}
       || {{Key, Entry}, {_, Proc}} <- Found] ++ Pairs,
      without([Key || {{Key, _}, _} <- Found], Entries),
      without([Key || {_, {Key, _}} <- Found], Procs)}.
 
-zip([Entry | Entries], [Proc | Procs]) -> [{Entry, Proc} | zip(Entries, Procs)];
-zip(_, _) -> [].
+zip(grown, Entries, Procs) ->
+    grown(Entries, [{request(Proc), Each} || {_, Proc} = Each <- Procs]);
+zip(Way, [Entry | Entries], [Proc | Procs]) ->
+    [{Entry, Proc} | zip(Way, Entries, Procs)];
+zip(_, _, _) ->
+    [].
+
+%% Positions prove nothing, because the hook may have seen only the later starts of one loop.
+grown([{_, #{start := {_, _, Packed}}} = Entry | Entries], [_ | _] = Procs) ->
+    Saved = request(Packed),
+    case lists:splitwith(fun({Request, _}) -> not is_part(Saved, Request) end, Procs) of
+        {Earlier, [{_, Proc} | Later]} -> [{Entry, Proc} | grown(Entries, Earlier ++ Later)];
+        {_, []} -> grown(Entries, Procs)
+    end;
+grown(_, _) ->
+    [].
 
 without(Keys, List) ->
     Taken = maps:from_keys(Keys, true),
@@ -92,8 +105,6 @@ request(#proc{request = {_, Request}}) -> {ok, quorate_tree_terms:mask(Request)}
 request(#proc{request_of_init = {_, Request}}) -> {ok, quorate_tree_terms:mask(Request)};
 request(#proc{}) -> none;
 request(Packed) -> {ok, quorate_tree_terms:mask(quorate_tree_handles:unpack(Packed, #{}))}.
-
-has_grown({{_, #{start := {_, _, Packed}}}, {_, Proc}}) -> is_part(request(Packed), request(Proc)).
 
 is_part(#{} = Old, #{} = New) ->
     lists:all(fun({Key, Value}) -> is_map_key(Key, New) andalso is_part(Value, map_get(Key, New))

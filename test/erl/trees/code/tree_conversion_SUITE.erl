@@ -191,16 +191,15 @@ hints_about_sources(Config) -> on_node(Config, fun() ->
     ?assertEqual([{sends_before_restore, []}], check(Children, #{}, fun(_) -> ok end))
 end).
 
-%% With a pause, the hook of their supervisor sees the requests. The fourth worker is started later.
+%% The hook of their supervisor sees the requests that follow the pause, which comes before the
+%% worker of that number. The fourth worker is started later.
 workers_of_handle_continue(Config) -> on_node(Config, fun() ->
     Start = fun(N) ->
-        {_, More} = persistent_term:get(?MODULE),
+        {Paused, More} = persistent_term:get(?MODULE),
+        [timer:sleep(30) || N =:= Paused],
         {ok, _} = supervisor:start_child(pool, [game, More#{n => N}, []])
     end,
-    Continue = fun() ->
-        timer:sleep(element(1, persistent_term:get(?MODULE))),
-        lists:foreach(Start, [1, 2, 3])
-    end,
+    Continue = fun() -> lists:foreach(Start, [1, 2, 3]) end,
     Template = #{id => worker, start => {gen_server, start_link, []}},
     {_, _, Args} = ct_plant:tree([Template], #{strategy => simple_one_for_one}),
     Pool = #{id => pool, type => supervisor,
@@ -218,7 +217,7 @@ workers_of_handle_continue(Config) -> on_node(Config, fun() ->
          persistent_term:put(?MODULE, After),
          ?assertEqual([#{n => N, new => key} || N <- [10, 20, 30, 40]], ct_trees:states(pool),
                       {Before, After, ct_trees:aside()})
-     end || Before <- [0, 30], After <- [{0, #{}}, {30, #{}}, {30, #{option => new}}]]
+     end || Before <- [none, 1, 3], After <- [{none, #{}}, {1, #{}}, {1, #{option => new}}]]
 end).
 
 %% Helpers
