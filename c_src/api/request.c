@@ -390,18 +390,20 @@ int api_check_terms(const struct api_request *request, size_t size_max,
     const struct {
         const char *what;
         struct bytes raw;
-    } terms[] = {
-        {"spec", request->spec},
-        {"options", request->options},
-        {"state", request->is_chain ? bytes_of(NULL, 0) : request->state},
-        {"name", request->name},
-        {"meta", request->meta},
-        {"mfa", request->mfa.args}};
+        int (*check)(struct bytes raw, uint64_t seed);
+    } terms[] = {{"spec", request->spec, etf_keys_differ},
+                 {"options", request->options, etf_keys_differ},
+                 {"state",
+                  request->is_chain ? bytes_of(NULL, 0) : request->state,
+                  etf_keys_of_state_differ},
+                 {"name", request->name, etf_keys_differ},
+                 {"meta", request->meta, etf_keys_differ},
+                 {"mfa", request->mfa.args, etf_keys_differ}};
 
     for (size_t i = 0; i < sizeof(terms) / sizeof(terms[0]); i++) {
         int rv = terms[i].raw.size == 0 || terms[i].raw.size >= size_max
                      ? 0
-                     : etf_keys_differ(terms[i].raw, rng_next(rng));
+                     : terms[i].check(terms[i].raw, rng_next(rng));
 
         if (rv == ERR_MALFORMED || rv == ERR_LIMIT) {
             return api_fail_term(rv, terms[i].what, error_reason);

@@ -174,11 +174,20 @@ struct bytes backup_record_key(struct bytes record)
                     (size_t)KEY_HEAD_SIZE + record.data[KEY_HEAD_SIZE - 1]);
 }
 
-bool backup_is_term(struct bytes raw, uint64_t seed)
+static bool is_one_term(struct bytes raw)
 {
     const struct etf_limits limits = etf_limits_default(raw.size);
     size_t size = 0;
 
-    return etf_validate(raw, &limits, &size) == 0 && size == raw.size &&
-           etf_keys_differ(raw, seed) == 0;
+    return etf_validate(raw, &limits, &size) == 0 && size == raw.size;
+}
+
+bool backup_is_term(struct bytes raw, uint64_t seed)
+{
+    return is_one_term(raw) && etf_keys_differ(raw, seed) == 0;
+}
+
+bool backup_is_state(struct bytes raw, uint64_t seed)
+{
+    return is_one_term(raw) && etf_keys_of_state_differ(raw, seed) == 0;
 }

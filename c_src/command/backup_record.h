@@ -68,6 +68,7 @@ void backup_record_encode(struct buf *out, const struct backup_record *record);
 
 /* Returns whether bytes are one raw term that a worker can decode. */
 bool backup_is_term(struct bytes raw, uint64_t seed);
+bool backup_is_state(struct bytes raw, uint64_t seed);
 
 /* Returns the beginning of a valid record, which identifies it: kind, creation
  * epoch and id. */

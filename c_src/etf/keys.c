@@ -46,6 +46,7 @@ struct keys {
     size_t capacity;
     uint32_t depth; /* frames in use */
     bool is_done;   /* the term is complete */
+    bool has_signed_zeros;
     uint64_t few[FEW];
     struct frame frames[ETF_DEPTH_MAX];
 };
@@ -396,6 +397,9 @@ static int read_leaf(struct keys *keys, bool is_hashed)
 
     if (rv == 0 && is_hashed) {
         rv = keys_leaf(keys->seed, raw, &hash);
+        if (keys->has_signed_zeros && raw.data[0] == TAG_NEW_FLOAT) {
+            hash = keys_fold(hash, raw.data[1] >> 7);
+        }
     }
     return rv != 0 ? rv : complete(keys, hash);
 }
@@ -449,7 +453,7 @@ static int read_element(struct keys *keys)
     }
 }
 
-static int look(struct bytes raw, struct rng *seeds)
+static int look(struct bytes raw, struct rng *seeds, bool has_signed_zeros)
 {
     struct keys keys; /* the frames need no first value */
     int rv = 0;
@@ -462,6 +466,7 @@ static int look(struct bytes raw, struct rng *seeds)
     keys.capacity = FEW;
     keys.depth = 0;
     keys.is_done = false;
+    keys.has_signed_zeros = has_signed_zeros;
     while (rv == 0 && !keys.is_done) {
         rv = read_element(&keys);
     }
@@ -471,12 +476,22 @@ static int look(struct bytes raw, struct rng *seeds)
     return rv;
 }
 
-int etf_keys_differ(struct bytes raw, uint64_t seed)
+static int check(struct bytes raw, uint64_t seed, bool has_signed_zeros)
 {
     struct rng seeds;
     int rv;
 
     rng_init(&seeds, seed);
-    rv = look(raw, &seeds);
-    return rv == ERR_MALFORMED ? look(raw, &seeds) : rv;
+    rv = look(raw, &seeds, has_signed_zeros);
+    return rv == ERR_MALFORMED ? look(raw, &seeds, has_signed_zeros) : rv;
+}
+
+int etf_keys_differ(struct bytes raw, uint64_t seed)
+{
+    return check(raw, seed, false);
+}
+
+int etf_keys_of_state_differ(struct bytes raw, uint64_t seed)
+{
+    return check(raw, seed, true);
 }

@@ -39,4 +39,8 @@
  * with equal hashes. */
 [[nodiscard]] int etf_keys_differ(struct bytes raw, uint64_t seed);
 
+/* The same, but 0.0 and -0.0 differ, as they do since OTP 27. A state is
+ * whatever its owner's release can hold. */
+[[nodiscard]] int etf_keys_of_state_differ(struct bytes raw, uint64_t seed);
+
 #endif

@@ -304,6 +304,23 @@ int etf_read_map(struct etf_reader *reader, uint32_t *ret_pairs)
     return rv;
 }
 
+int etf_read_record(struct etf_reader *reader, uint32_t *ret_fields)
+{
+    struct cursor cursor = reader->cursor;
+    uint8_t tag;
+    int rv = wire_tag(&cursor, &tag);
+
+    if (rv == 0) {
+        rv = tag == TAG_RECORD ? wire_length(&cursor, 4, ret_fields)
+                               : ERR_BADARG;
+    }
+    rv = rv == 0 ? wire_skip(&cursor, 1) : rv; /* its flags */
+    if (rv == 0) {
+        reader->cursor = cursor;
+    }
+    return rv;
+}
+
 int etf_read_tuple_of(struct etf_reader *reader, uint32_t arity)
 {
     struct cursor cursor = reader->cursor;

@@ -111,6 +111,11 @@ bool etf_take_atom(struct etf_reader *reader, const char *name);
                                  uint32_t *ret_arity);
 [[nodiscard]] int etf_read_map(struct etf_reader *reader, uint32_t *ret_pairs);
 
+/* Reads the header of a native record. The atoms of its module and its name
+ * follow, then the names of all fields, and then their values. */
+[[nodiscard]] int etf_read_record(struct etf_reader *reader,
+                                  uint32_t *ret_fields);
+
 /* Reads the header of a tuple with exactly this arity. */
 [[nodiscard]] int etf_read_tuple_of(struct etf_reader *reader, uint32_t arity);
 

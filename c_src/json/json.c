@@ -15,14 +15,15 @@
 /* Of json_put_term(), json_put_data() and json_put_exact(). */
 enum style { STYLE_TERM, STYLE_DATA, STYLE_EXACT };
 
-enum level_kind { LEVEL_ARRAY, LEVEL_LIST, LEVEL_OBJECT };
+enum level_kind { LEVEL_ARRAY, LEVEL_LIST, LEVEL_OBJECT, LEVEL_RECORD };
 
 /* A container that is being written. */
 struct level {
     enum level_kind kind;
-    struct etf_reader reader; /* ARRAY, OBJECT: next element */
+    struct etf_reader reader; /* except LIST: next element */
+    struct etf_reader names;  /* RECORD: of the next field */
     struct etf_list list;     /* LIST */
-    uint32_t left;            /* ARRAY, OBJECT: elements left, including keys */
+    uint32_t left;            /* except LIST: elements left, including keys */
     bool is_first;
     bool is_in_reason;
     const char *shown; /* the fields of a struct in a reason; NULL: all */
@@ -141,7 +142,6 @@ int json_put_plain(struct buf *text, struct etf_reader *reader)
     case ETF_FUN:
         return put_name(text, reader, "fun");
     case ETF_RECORD:
-        return put_name(text, reader, "record");
     case ETF_TUPLE:
     case ETF_MAP:
     case ETF_NIL:
@@ -197,6 +197,31 @@ static int put_scalar(struct buf *text, struct etf_reader *reader)
 
 /* --- Containers ----------------------------------------------------------- */
 
+/* Begins an object, whose first key names the record. */
+static int begin_record(struct level *level, struct buf *text)
+{
+    int rv = etf_read_record(&level->reader, &level->left);
+
+    level->kind = LEVEL_RECORD;
+    level->is_first = false;
+    buf_printf(text, "{\"__record__\":[");
+    rv = rv != 0 ? rv : put_quoted(text, &level->reader);
+    buf_put_u8(text, ',');
+    rv = rv != 0 ? rv : put_quoted(text, &level->reader);
+    buf_put_u8(text, ']');
+    level->names = level->reader;
+    for (uint32_t i = 0; rv == 0 && i < level->left; i++) {
+        rv = etf_skip(&level->reader);
+    }
+    level->left *= 2;
+    return rv;
+}
+
+static bool has_keys(const struct level *level)
+{
+    return level->kind == LEVEL_OBJECT || level->kind == LEVEL_RECORD;
+}
+
 /* Begins the container in `raw`. ERR_UNSUPPORTED: an improper list. */
 static int begin(struct level *level, enum etf_type type, struct bytes raw,
                  struct buf *text)
@@ -205,6 +230,9 @@ static int begin(struct level *level, enum etf_type type, struct bytes raw,
     int rv;
 
     *level = (struct level){.reader = etf_reader_of(raw), .is_first = true};
+    if (type == ETF_RECORD) {
+        return begin_record(level, text);
+    }
     if (type == ETF_TUPLE) {
         level->kind = LEVEL_ARRAY;
         rv = etf_read_tuple(&level->reader, &level->left);
@@ -238,13 +266,14 @@ static struct etf_reader *next_element(struct level *level)
         return NULL;
     }
     level->left--;
-    return &level->reader;
+    return level->kind == LEVEL_RECORD && level->left % 2 == 1 ? &level->names
+                                                               : &level->reader;
 }
 
 static bool is_container(enum etf_type type)
 {
     return type == ETF_TUPLE || type == ETF_MAP || type == ETF_NIL ||
-           type == ETF_STRING || type == ETF_LIST;
+           type == ETF_STRING || type == ETF_LIST || type == ETF_RECORD;
 }
 
 /* Writes an element. A container is only begun, in `inner`. */
@@ -292,9 +321,9 @@ static int put_key(struct buf *text, struct etf_reader *reader)
  * key. */
 static bool put_separator(struct buf *text, struct level *level)
 {
-    bool is_key = level->kind == LEVEL_OBJECT && level->left % 2 == 1;
+    bool is_key = has_keys(level) && level->left % 2 == 1;
 
-    if (level->kind == LEVEL_OBJECT && !is_key) {
+    if (has_keys(level) && !is_key) {
         buf_put_u8(text, ':');
     } else if (!level->is_first) {
         buf_put_u8(text, ',');
@@ -390,6 +419,9 @@ static void note_reason(struct level *level, bool is_in_reason,
         etf_read_raw(&before, &raw) == 0 && term_has(raw, "__struct__")) {
         level->shown = shown_fields(raw);
     }
+    if (is_in_reason && level->kind == LEVEL_RECORD) {
+        level->left = 0; /* as of a struct, only the name */
+    }
 }
 
 static int walk(struct buf *text, struct level *levels, size_t level_count,
@@ -404,7 +436,7 @@ static int walk(struct buf *text, struct level *levels, size_t level_count,
         bool has_begun = false;
 
         if (reader == NULL) {
-            buf_put_u8(text, level->kind == LEVEL_OBJECT ? '}' : ']');
+            buf_put_u8(text, has_keys(level) ? '}' : ']');
             depth--;
         } else if (is_left_out(level, fields) ||
                    is_left_out(level, level->shown)) {

@@ -39,7 +39,7 @@
 void json_put_string(struct buf *text, struct bytes bytes);
 
 /* Appends a term as readable text without quotes, and skips it. ERR_BADARG: a
- * list, tuple or map. */
+ * list, tuple, map or native record. */
 [[nodiscard]] int json_put_plain(struct buf *text, struct etf_reader *reader);
 
 #endif

@@ -289,7 +289,7 @@ static bool take_items(struct node *node, struct import_page *page)
             item->record.kind != BACKUP_SANDBOX ||
             item->record.sandbox.status == BACKUP_IMPORTING ||
             (etf_type_of(item->state, &type) == 0 &&
-             !backup_is_term(item->state, rng_next(&node->rng)))) {
+             !backup_is_state(item->state, rng_next(&node->rng)))) {
             return false;
         }
         if (page->count == 1 ||

@@ -27,7 +27,8 @@ static void look(void *arg)
 {
     struct validation *check = (struct validation *)arg;
 
-    check->rv = check->is_term ? etf_keys_differ(check->raw, check->seed) : 0;
+    check->rv =
+        check->is_term ? etf_keys_of_state_differ(check->raw, check->seed) : 0;
     check->crc = crc32c(0, check->raw);
 }
 
@@ -125,11 +126,11 @@ static void start_next(struct node *node)
 
         if (validation_is_big(&request->api) &&
             (request->blob != NULL || !request->api.is_chain)) {
-            rv =
-                request->blob != NULL
-                    ? begin(node, request)
-                    /* Just above the limit, or no memory for a blob. */
-                    : etf_keys_differ(request->api.state, rng_next(&node->rng));
+            rv = request->blob != NULL
+                     ? begin(node, request)
+                     /* Just above the limit, or no memory for a blob. */
+                     : etf_keys_of_state_differ(request->api.state,
+                                                rng_next(&node->rng));
         }
         if (node->calls->validation == NULL) {
             finish(node, request, rv);

@@ -342,6 +342,18 @@ static void fields_of_a_record_differ(void **state)
     assert_ok(verdict_of(RAW_OF("C\0\0\0\0\0w\1mw\1r")));
 }
 
+static void zeros_may_differ_by_their_sign(void **state)
+{
+#define ZERO(sign) "F" sign "\0\0\0\0\0\0\0"
+    (void)state;
+    assert_ok(etf_keys_of_state_differ(
+        RAW_OF("t\0\0\0\2" ZERO("\0") "j" ZERO("\200") "j"), SEED));
+    assert_err(etf_keys_of_state_differ(
+                   RAW_OF("t\0\0\0\2" ZERO("\200") "j" ZERO("\200") "j"), SEED),
+               ERR_MALFORMED);
+#undef ZERO
+}
+
 static void equal_keys_are_found_in_any_form(void **state)
 {
     (void)state;
@@ -556,6 +568,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(equal_keys_are_found_in_any_form),
         cmocka_unit_test(fields_of_a_record_differ),
+        cmocka_unit_test(zeros_may_differ_by_their_sign),
         cmocka_unit_test(other_keys_pass),
         cmocka_unit_test(terms_without_maps_pass),
         cmocka_unit_test(keys_count_within_their_map),

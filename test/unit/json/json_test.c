@@ -196,6 +196,22 @@ static void only_named_fields_are_written(void **state)
         "{\"rows\":[{\"zone\":\"spec\",\"id\":[1],\"q@h\":[3]}]}");
 }
 
+static void a_native_record_has_its_name_and_fields(void **state)
+{
+    static const char record[] = "C\0\0\0\2\1w\1mw\1rw\1aw\1ba\1"
+                                 "C\0\0\0\0\1w\1mw\1s";
+    const struct bytes raw = bytes_of(record, sizeof(record) - 1);
+    struct fixture *fixture = (struct fixture *)*state;
+
+    etf_put_raw(&fixture->term, raw);
+    assert_json(fixture, "{\"__record__\":[\"m\",\"r\"],\"a\":1,"
+                         "\"b\":{\"__record__\":[\"m\",\"s\"]}}");
+    buf_clear(&fixture->text);
+    assert_ok(json_put_reason(&fixture->text, raw));
+    assert_true(
+        bytes_is(buf_bytes(&fixture->text), "{\"__record__\":[\"m\",\"r\"]}"));
+}
+
 int main(void)
 {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
@@ -203,6 +219,7 @@ int main(void)
         TEST(plain_terms_are_plain_json),
         TEST(strings_are_escaped),
         TEST(containers_nest),
+        TEST(a_native_record_has_its_name_and_fields),
         TEST(only_named_fields_are_written),
         TEST(character_lists_are_arrays),
         TEST(keys_that_are_containers_are_only_named),

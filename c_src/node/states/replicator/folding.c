@@ -55,7 +55,7 @@ static int check_term(struct bytes term, uint64_t seed, struct bytes *ret_raw)
     rv = term.data[0] == ETF_VERSION ? etf_validate(*ret_raw, &limits, &size)
                                      : ERR_CORRUPT;
     rv = rv == 0 && size != ret_raw->size ? ERR_CORRUPT : rv;
-    rv = rv == 0 ? etf_keys_differ(*ret_raw, seed) : rv;
+    rv = rv == 0 ? etf_keys_of_state_differ(*ret_raw, seed) : rv;
     return rv == 0 || rv == ERR_NOMEM || rv == ERR_LIMIT ? rv : ERR_CORRUPT;
 }
 
