@@ -377,6 +377,7 @@
     BOTH(DEPLOY_FORGET, DEPLOYMENT, "forget", 1, LEADER, MANAGE, A(ID),        \
          LOCKS_TOO, A(ID, DEPLOY))                                             \
     ONE(STORE_STATUS, STORE, "status", 0, LOCAL, READ, A(0), 0)                \
+    ONE(RETRY_LOGINS, STORE, "retry_logins", 0, LOCAL, READ, A(0), 0)          \
     ONE(STORE_MIGRATE, STORE, "migrate", 1, LEADER, MANAGE, A(META), 0)        \
     BOTH(STORE_ACCEPT, STORE, "accept", 0, LEADER, MANAGE, A(0), 0, A(META))   \
     ONE(STORE_ADOPT, STORE, "adopt", 1, LEADER, MANAGE, A(META), 0)            \

@@ -125,13 +125,30 @@ static enum cli_exit ask_status(struct client *client)
     return ask(client, &wait_question);
 }
 
+/* A member rarely repeats a login that PostgreSQL has rejected, so its finding
+ * may be old. The answer doesn't matter; a member of 0.13 says `undef`. */
+static enum cli_exit retry_logins(struct client *client)
+{
+    enum cli_exit code;
+
+    call_begin(&client->call, "store_manager", "retry_logins");
+    code = ask_call(client);
+    return code == CLI_EXIT_OK ? ask(client, &wait_question) : code;
+}
+
 /* Asks once. Returns CLI_EXIT_OK, or another code with a reason. */
-static enum cli_exit look(struct client *client, struct wait_starts *starts)
+static enum cli_exit look(struct client *client, struct wait_starts *starts,
+                          bool *may_retry)
 {
     enum cli_exit code = ask_status(client);
     const char *missing;
     struct bytes risk;
 
+    if (code == CLI_EXIT_OK && *may_retry &&
+        term_has(buf_bytes(&client->answer), "stop_risk")) {
+        *may_retry = false;
+        code = retry_logins(client);
+    }
     if (code != CLI_EXIT_OK) {
         return code;
     }
@@ -181,6 +198,7 @@ static enum cli_exit await(struct client *client, struct wait_starts *starts)
     /* A worker takes its time before it reports another as silent. */
     uint64_t enough_ms = options->wait == OPTIONS_WAIT_STARTS ? QUESTION_MAX_MS
                                                               : QUESTION_MIN_MS;
+    bool may_retry = options->wait == OPTIONS_WAIT_TOLERANCE;
     uint32_t refusals = 0;
 
     for (;;) {
@@ -188,7 +206,7 @@ static enum cli_exit await(struct client *client, struct wait_starts *starts)
         uint64_t next_ms;
 
         client->timeout_ms = (uint32_t)size_min(left_ms, QUESTION_MAX_MS);
-        code = look(client, starts);
+        code = look(client, starts, &may_retry);
         if (starts->is_final) {
             print_sentence(&client->why);
             return code;

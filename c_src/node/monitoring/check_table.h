@@ -104,17 +104,18 @@
           "further connections, or is slow.",                                  \
           "Such calls time out, or return `no_space` or "                      \
           "`store_unavailable`.",                                              \
-          "Remove the cause that the finding names: leave three connections "  \
+          "Remove the cause that the finding names: leave four connections "   \
           "free for each node, reduce the server's load, end long locks, "     \
           "free disk space, or grant the missing privilege.")                  \
     CHECK(postgres_cannot_connect, MEMBER, WARNING, 0,                         \
           "The open connections of this member to PostgreSQL work, but it "    \
           "can't open a new one, as it must when another node stops.",         \
           "`quorate wait --for tolerance` fails.",                             \
-          "Leave three connections free for each node. After a change of "     \
+          "Leave four connections free for each node. After a change of "      \
           "the password, update the URL file, which needs no restart. A "      \
           "rollout that brings the new URL must wait with `--for "             \
-          "replicas` instead.")                                                \
+          "replicas` instead. A rejected login is repeated only after ten "    \
+          "minutes, with a new URL, or by `quorate wait --for tolerance`.")    \
     CHECK(postgres_failover_blocked, MEMBER, WARNING, 3000,                    \
           "This member has `postgres_failover`, but no node would take over "  \
           "from its cluster.",                                                 \

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Tries now and then whether this member can open a new connection. Open
  * connections outlast a changed password and a full server, but a member that
- * gets the sandboxes of another node may need a further one.
+ * gets the sandboxes of another node may need a further one, and a takeover
+ * needs new ones.
  *
  * The result serves only health and `quorate wait`. It changes neither the
  * status, nor what trouble.c tells the deployments. */
@@ -26,14 +27,14 @@ void connecting_tick(struct node *node, bool is_spare)
     own->due_ms =
         node->now_ms +
         u64_max(node->settings->health_window_ms / TRIES_A_WINDOW, REPEAT_MS);
-    if (is_spare || (postgres_count(node) == 0 && !rule_applies(node)) ||
-        pg_store_is_connected(node->postgres->store)) {
+    if (is_spare || (postgres_count(node) == 0 && !rule_applies(node))) {
         own->refusals = 0;
         return;
     }
     job = pg_job_new(PG_TRY_CONNECTION, bytes_of(NULL, 0), NULL);
     if (job != NULL) {
         own->is_trying = true;
+        own->tried_ms = node->now_ms;
         watch_submit(node, job);
     }
 }
@@ -48,7 +49,9 @@ void connecting_done(struct node *node, const struct pg_job *job)
         return;
     }
     pg_store_why(node->postgres->store, job->type, own->why);
-    own->refusals += own->refusals < REFUSALS_MIN;
+    own->refusals = job->rv == ERR_AUTH
+                        ? REFUSALS_MIN
+                        : own->refusals + (own->refusals < REFUSALS_MIN);
     if (own->refusals < REFUSALS_MIN) {
         own->due_ms = node->now_ms + REPEAT_MS;
     }
@@ -63,3 +66,39 @@ const char *postgres_connect_error(const struct node *node)
                ? own->why
                : NULL;
 }
+
+/* --- A gate's request ----------------------------------------------------- */
+
+static void try_soon(struct node *node)
+{
+    struct connecting *own = &node->postgres->connecting;
+
+    if (postgres_connect_error(node) != NULL) {
+        pg_store_end_login_pause(node->postgres->store);
+        own->due_ms = u64_min(own->due_ms, own->tried_ms + REPEAT_MS);
+    }
+}
+
+int connecting_receive(struct node *node, struct link *link,
+                       struct bytes message, struct blob *shared)
+{
+    (void)link;
+    (void)message;
+    (void)shared;
+    try_soon(node);
+    return 0;
+}
+
+static void retry_logins(struct node *node, const struct api_request *api,
+                         struct buf *result)
+{
+    (void)api;
+    try_soon(node);
+    others_tell_all(node, "postgres_retry_login");
+    etf_put_atom(result, "ok");
+}
+
+const struct handler connecting_handlers[] = {
+    {.type = API_RETRY_LOGINS, .answer = retry_logins},
+    {0},
+};

@@ -59,6 +59,7 @@ struct watch {
 
 struct connecting {
     bool is_trying;
+    uint64_t tried_ms;
     uint64_t due_ms;
     uint32_t refusals; /* in a row */
     char why[PG_WHY_SIZE_MAX];
@@ -464,6 +465,7 @@ const struct member *others_find_unconnected(const struct node *node);
 [[nodiscard]] int others_receive_fenced(struct node *node, struct link *link,
                                         struct bytes message,
                                         struct blob *shared);
+void others_tell_all(struct node *node, const char *kind);
 void others_tell(struct node *node); /* the result of a probe */
 void others_tick(struct node *node);
 
@@ -471,6 +473,9 @@ void others_tick(struct node *node);
 
 void connecting_tick(struct node *node, bool is_spare);
 void connecting_done(struct node *node, const struct pg_job *job);
+[[nodiscard]] int connecting_receive(struct node *node, struct link *link,
+                                     struct bytes message, struct blob *shared);
+extern const struct handler connecting_handlers[];
 
 void trouble_tick(struct node *node);
 [[nodiscard]] int trouble_receive(struct node *node, struct link *link,

@@ -42,6 +42,17 @@ int others_receive_fenced(struct node *node, struct link *link,
     return 0;
 }
 
+void others_tell_all(struct node *node, const char *kind)
+{
+    for (uint32_t i = 0; i < node->members.count; i++) {
+        const struct member *member = members_at(&node->members, i);
+
+        if (member != node->self) {
+            links_send_member(node, member->id, kind, bytes_of_string("+"));
+        }
+    }
+}
+
 void others_tell(struct node *node)
 {
     const struct watch *watch = &node->postgres->watch;
@@ -50,16 +61,8 @@ void others_tell(struct node *node)
         links_send_member(node, consensus_leader(node), "postgres",
                           bytes_of_string("+"));
     }
-    if (!watch->was_adopted || watch->status != POSTGRES_FENCED) {
-        return;
-    }
-    for (uint32_t i = 0; i < node->members.count; i++) {
-        const struct member *member = members_at(&node->members, i);
-
-        if (member != node->self) {
-            links_send_member(node, member->id, "postgres_fenced",
-                              bytes_of_string("+"));
-        }
+    if (watch->was_adopted && watch->status == POSTGRES_FENCED) {
+        others_tell_all(node, "postgres_fenced");
     }
 }
 

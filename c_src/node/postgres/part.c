@@ -10,6 +10,8 @@
 #include <stdio.h>
 #include <unistd.h>
 
+enum { LOGIN_PAUSE_WINDOWS = 10 }; /* of `health_window_ms` */
+
 int postgres_check(const struct settings *settings, struct buf *error)
 {
     struct buf url;
@@ -57,6 +59,8 @@ int postgres_open(struct node *node, struct buf *error)
     const struct pg_store_config config = {
         .url_file = node->settings->postgres_url_file,
         .keeps_connections = node->settings->postgres_failover,
+        .login_pause_ms =
+            LOGIN_PAUSE_WINDOWS * (uint64_t)node->settings->health_window_ms,
         .ready = wake,
         .ready_arg = node};
     int rv = postgres_check(node->settings, error);
@@ -298,6 +302,9 @@ static const struct member_message messages[] = {
     {.kind = "postgres_fenced",
      .is_binary = true,
      .receive = others_receive_fenced},
+    {.kind = "postgres_retry_login",
+     .is_binary = true,
+     .receive = connecting_receive},
     {.kind = "postgres_trouble", .is_binary = true, .receive = trouble_receive},
     {.kind = "postgres_proof",
      .is_binary = true,
@@ -310,7 +317,8 @@ const struct part postgres_part = {
     .size = sizeof(struct postgres),
     .place = offsetof(struct node, postgres),
     .metrics = postgres_metrics,
-    .handlers = PART_HANDLERS(store_handlers, adopt_handlers, dismiss_handlers),
+    .handlers = PART_HANDLERS(store_handlers, adopt_handlers, dismiss_handlers,
+                              connecting_handlers),
     .messages = messages,
     .open = open_postgres,
     .close = close_postgres,

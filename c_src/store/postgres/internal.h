@@ -17,7 +17,13 @@ enum {
     PG_SMALL_SIZE_MAX = 64 * 1024,
 };
 
-enum pg_lane_type { PG_LANE_WRITES, PG_LANE_BIG, PG_LANE_OTHER, PG_LANES };
+enum pg_lane_type {
+    PG_LANE_WRITES,
+    PG_LANE_BIG,
+    PG_LANE_OTHER,
+    PG_LANE_TRIAL,
+    PG_LANES
+};
 
 /* A job in a batch. */
 struct pg_slot {
@@ -39,6 +45,7 @@ struct pg_lane {
     struct list gathered; /* of the loop's thread, until the release */
     struct list queue;
     bool must_disconnect;
+    bool must_check; /* whether the server has closed the idle connection */
     atomic_bool is_connected; /* after its last batch */
     uint32_t losses;    /* batches in a row without a connection or an answer */
     uint64_t slow_ms;   /* spent on slow batches in a row */
@@ -54,10 +61,12 @@ struct pg_store {
     pthread_mutex_t lock; /* for the queues, and all below */
     struct pg_lane lanes[PG_LANES];
     struct list done;
-    bool was_troubled; /* see pg_store_take_trouble() */
-    uint64_t probes;   /* that have ended */
-    struct map rows;   /* pg_cache.c: by id */
-    struct list aging; /* the same, the least recently written first */
+    bool was_troubled;     /* see pg_store_take_trouble() */
+    uint64_t probes;       /* that have ended */
+    uint64_t rejected_url; /* pg_trial.c: a hash of it */
+    uint64_t paused_ms;    /* ... which isn't tried until then */
+    struct map rows;       /* pg_cache.c: by id */
+    struct list aging;     /* the same, the least recently written first */
     char why[PG_LOSSES + 1][PG_WHY_SIZE_MAX];
     char warning[PG_WHY_SIZE_MAX];
     struct pg_figures figures;
@@ -70,6 +79,11 @@ struct pg_store {
 
 /* pg_control.c: carries out PG_PROBE or PG_LIST. */
 [[nodiscard]] int pg_control_run(struct pg_link *link, struct pg_job *job);
+
+/* pg_trial.c: carries out PG_TRY_CONNECTION, and hands it back. */
+void pg_trial_run(struct pg_lane *lane);
+/* Follows each batch of another lane. The caller has the lock. */
+void pg_trial_note_login(struct pg_lane *lane);
 
 /* pg_carryover.c: carries out the jobs from PG_READ_CARRYOVER to PG_PUT_LOST;
  * and passes the carryover on, if the probe is a successor's claim. */

@@ -15,6 +15,7 @@ static const struct library_function functions[] = {
     {"PQerrorMessage", &libpq.error_message},
     {"PQsocket", &libpq.socket},
     {"PQsetnonblocking", &libpq.set_nonblocking},
+    {"PQsetErrorVerbosity", &libpq.set_verbosity},
     {"PQsetNoticeReceiver", &libpq.set_notice_receiver},
     {"PQsendQueryParams", &libpq.send},
     {"PQflush", &libpq.flush},

@@ -18,6 +18,7 @@ enum {
     LIBPQ_CONNECTION_BAD = 1,
     LIBPQ_COMMAND_OK = 1,
     LIBPQ_TUPLES_OK = 2,
+    LIBPQ_ERRORS_VERBOSE = 2,
     LIBPQ_DIAG_SEVERITY = 'V', /* not translated */
     LIBPQ_DIAG_SQLSTATE = 'C',
     LIBPQ_DIAG_MESSAGE = 'M',
@@ -48,6 +49,7 @@ struct libpq {
     char *(*error_message)(const struct pg_conn *conn);
     int (*socket)(const struct pg_conn *conn);
     int (*set_nonblocking)(struct pg_conn *conn, int is_on);
+    int (*set_verbosity)(struct pg_conn *conn, int verbosity);
     libpq_notice_fn *(*set_notice_receiver)(struct pg_conn *conn,
                                             libpq_notice_fn *receive,
                                             void *arg);

@@ -94,7 +94,8 @@ enum pg_job_type {
      * least that progress */
     PG_CHECK_ROWS,
     /* Opens a connection, checks the server, and closes it. Its failure is no
-     * trouble of the store. */
+     * trouble of the store. ERR_AUTH: the server has rejected the login, now or
+     * during the last `login_pause_ms`. */
     PG_TRY_CONNECTION,
     /* `answer` gets the losses of the adoption: set_aside:64 elsewhere:64
      * has_server_changed:8, and ids of the rows that were set aside, as blocks

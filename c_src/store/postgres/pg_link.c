@@ -17,6 +17,7 @@ enum {
     STATEMENT_MS = 5000,
     BYTES_PER_MS = 1024, /* a big statement has this much more time */
     POLL_MS = 100,
+    SQLSTATE_SIZE = 5,
 };
 
 /* --- Parameters ----------------------------------------------------------- */
@@ -160,16 +161,38 @@ void pg_disconnect(struct pg_link *link)
     link->lacks_short_write = false;
 }
 
+/* The first read may get the server's last message, and only the second one the
+ * end of the stream. */
+bool pg_was_closed(struct pg_link *link)
+{
+    for (int i = 0; i < 2 && link->conn != NULL; i++) {
+        if (libpq.consume_input(link->conn) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Skips "FATAL:  28P01: " and all before it. */
+static const char *reason_in(const char *text)
+{
+    const char *reason = strstr(text, "FATAL:  ");
+    const char *end;
+
+    if (reason == NULL) {
+        return text;
+    }
+    reason += strlen("FATAL:  ");
+    end = strstr(reason, ": ");
+    return end != NULL && end - reason == SQLSTATE_SIZE ? end + strlen(": ")
+                                                        : reason;
+}
+
 /* `text` NULL: libpq's own message. */
 static int lose(struct pg_link *link, const char *text)
 {
-    const char *reason;
-
     text = text != NULL ? text : libpq.error_message(link->conn);
-    reason = strstr(text, "FATAL:  ");
-    (void)fail(
-        link, 0,
-        bytes_of_string(reason != NULL ? reason + strlen("FATAL:  ") : text));
+    (void)fail(link, 0, bytes_of_string(reason_in(text)));
     pg_disconnect(link);
     return ERR_CLOSED;
 }
@@ -242,6 +265,21 @@ static bool has_any(const char *text, const char *const *parts)
     return *parts != NULL;
 }
 
+/* The server may translate its texts, and poolers have one code for all. */
+static enum pg_login login_of(const char *text)
+{
+    static const char *const of_logins[] = {
+        ":  28000: ",   ":  28P01: ",           "authentication failed",
+        "no such user", "no password supplied", NULL};
+    static const char *const of_limits[] = {
+        ":  53300: ", "too many", "connection slots", "max_client_conn", NULL};
+
+    if (has_any(text, of_logins)) {
+        return PG_LOGIN_REJECTED;
+    }
+    return has_any(text, of_limits) ? PG_LOGIN_OVER_LIMIT : PG_LOGIN_NONE;
+}
+
 /* Adds the remedy. libpq has no code for these errors, so only their texts
  * tell them apart. */
 static int fail_to_connect(struct pg_link *link)
@@ -249,8 +287,6 @@ static int fail_to_connect(struct pg_link *link)
     static const char *const of_certificates[] = {
         "certificate verify failed", "server certificate for",
         "root certificate file", NULL};
-    static const char *const of_limits[] = {"too many", "connection slots",
-                                            "max_client_conn", NULL};
     const char *text = libpq.error_message(link->conn);
     const char *cause = strstr(text, "failed: ");
     char why[PG_WHY_SIZE_MAX];
@@ -263,10 +299,11 @@ static int fail_to_connect(struct pg_link *link)
             cause + strlen("failed: "));
         return lose(link, why);
     }
+    link->login = login_of(text);
     (void)lose(link, NULL);
     (void)snprintf(why, sizeof(why), "%.170s; %s", link->why,
-                   has_any(link->why, of_limits)
-                       ? "shrink other pools, to leave three connections for "
+                   link->login == PG_LOGIN_OVER_LIMIT
+                       ? "shrink other pools, to leave four connections for "
                          "each node"
                        : "check the server, the network and the URL");
     return fail(link, ERR_CLOSED, bytes_of_string(why));
@@ -317,6 +354,8 @@ static int connect_link(struct pg_link *link)
     if (link->conn != NULL &&
         libpq.status(link->conn) != LIBPQ_CONNECTION_BAD) {
         (void)libpq.set_notice_receiver(link->conn, receive_notice, link);
+        /* Only then does the error of a login have its SQLSTATE. */
+        (void)libpq.set_verbosity(link->conn, LIBPQ_ERRORS_VERBOSE);
         libpq.reset(link->conn);
     }
     if (link->conn == NULL) {
@@ -324,6 +363,8 @@ static int connect_link(struct pg_link *link)
     } else if (libpq.status(link->conn) != LIBPQ_CONNECTION_OK ||
                libpq.set_nonblocking(link->conn, 1) != 0) {
         rv = fail_to_connect(link);
+    } else {
+        link->login = PG_LOGIN_ACCEPTED;
     }
     buf_close(&error);
     return rv;

@@ -13,10 +13,19 @@
 
 enum { PG_PARAMETERS_MAX = 12 };
 
+/* What the server has answered to a new connection. */
+enum pg_login {
+    PG_LOGIN_NONE, /* or something else */
+    PG_LOGIN_ACCEPTED,
+    PG_LOGIN_REJECTED, /* the role, its password, or this host */
+    PG_LOGIN_OVER_LIMIT,
+};
+
 struct pg_link {
     const char *url_file;
     const atomic_bool *is_closing; /* ends a wait */
     struct pg_conn *conn;          /* NULL: not connected */
+    enum pg_login login;           /* the last, until it is taken */
     bool is_unconfirmed;           /* the commit of this statement */
     bool has_terms;                /* the schema, at the last look */
     bool has_leaders;              /* ... and the other tables of that step */
@@ -64,6 +73,10 @@ uint64_t pg_known_version(const struct pg_binding *binding);
                          struct pg_result **ret_result);
 
 void pg_disconnect(struct pg_link *link);
+
+/* Returns whether an idle connection has ended. Sends nothing, so the server's
+ * idle timeouts still apply, and doesn't wait. */
+bool pg_was_closed(struct pg_link *link);
 
 /* Read a cell. NULL is empty, or 0. */
 struct bytes pg_bytes(const struct pg_result *result, int row, int column);

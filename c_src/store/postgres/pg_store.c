@@ -26,9 +26,7 @@ enum {
 static struct pg_lane *lane_of(struct pg_store *store, const struct pg_job *job)
 {
     if (job->type == PG_TRY_CONNECTION) {
-        return &store->lanes[store->lanes[PG_LANE_BIG].is_connected
-                                 ? PG_LANE_WRITES
-                                 : PG_LANE_BIG];
+        return &store->lanes[PG_LANE_TRIAL];
     }
     if (job->size > PG_SMALL_SIZE_MAX) {
         return &store->lanes[PG_LANE_BIG];
@@ -163,6 +161,7 @@ static void hand_back(struct pg_lane *lane, int rv)
     struct list *first;
 
     note_trouble(lane, rv);
+    pg_trial_note_login(lane);
     if (lane->slots[0].job->type == PG_PROBE) {
         note_probe(store, lane->slots[0].job);
     }
@@ -201,18 +200,24 @@ static void hand_back(struct pg_lane *lane, int rv)
 static bool await_jobs(struct pg_lane *lane)
 {
     struct pg_store *store = lane->store;
+    uint64_t probes = store->probes;
+    uint64_t until_ms = clock_now_ms() + IDLE_MS;
 
     while (list_is_empty(&lane->queue) && !store->is_closing) {
-        uint64_t probes = store->probes;
-        uint64_t until_ms = clock_now_ms() + IDLE_MS;
+        bool is_useless = lane->must_disconnect ||
+                          (lane->must_check && pg_was_closed(&lane->link));
 
-        if (lane->must_disconnect) {
-            lane->must_disconnect = false;
+        lane->must_disconnect = false;
+        lane->must_check = false;
+        if (is_useless) {
             return false;
         }
-        if (!thread_wait_until(&lane->wake, &store->lock, until_ms) &&
-            !(store->config.keeps_connections && store->probes != probes)) {
-            return false;
+        if (!thread_wait_until(&lane->wake, &store->lock, until_ms)) {
+            if (!store->config.keeps_connections || store->probes == probes) {
+                return false;
+            }
+            probes = store->probes;
+            until_ms = clock_now_ms() + IDLE_MS;
         }
     }
     return !store->is_closing;
@@ -234,27 +239,6 @@ static void serve(struct pg_lane *lane)
     }
 }
 
-/* Leaves the lane's counts of trouble alone, and fails no other job. A job that
- * has arrived meanwhile gets the new connection. */
-static void try_connection(struct pg_lane *lane)
-{
-    struct pg_store *store = lane->store;
-    struct pg_job *job = lane->slots[0].job;
-    bool is_needed = lane->link.conn != NULL;
-
-    job->rv = is_needed ? 0 : pg_control_run(&lane->link, job);
-    lane->link.waited_ms = 0;
-    (void)pthread_mutex_lock(&store->lock);
-    memcpy(store->why[job->type], lane->link.why, PG_WHY_SIZE_MAX);
-    list_append(&store->done, &job->link);
-    is_needed |= !list_is_empty(&lane->queue);
-    (void)pthread_mutex_unlock(&store->lock);
-    if (!is_needed) {
-        pg_disconnect(&lane->link);
-    }
-    store->config.ready(store->config.ready_arg);
-}
-
 static void *run_lane(void *arg)
 {
     struct pg_lane *lane = arg;
@@ -271,7 +255,7 @@ static void *run_lane(void *arg)
         if (!has_jobs) {
             pg_disconnect(&lane->link);
         } else if (lane->slots[0].job->type == PG_TRY_CONNECTION) {
-            try_connection(lane);
+            pg_trial_run(lane);
         } else {
             serve(lane);
         }
@@ -393,12 +377,6 @@ void pg_store_release(struct pg_store *store)
             (void)pthread_cond_signal(&lane->wake);
         }
     }
-}
-
-bool pg_store_is_connected(const struct pg_store *store)
-{
-    return store->lanes[PG_LANE_WRITES].is_connected &&
-           store->lanes[PG_LANE_BIG].is_connected;
 }
 
 void pg_store_take(struct pg_store *store, struct list *done)

@@ -2,7 +2,8 @@
  * PostgreSQL as one replica of states. Three threads, each with a connection
  * that it opens when it needs one, take all waiting jobs of their kind and
  * carry them out together: small writes, big values, and all others. So neither
- * a state of 64 MiB nor a failover's reads delay a small write. */
+ * a state of 64 MiB nor a failover's reads delay a small write. A fourth thread
+ * only tries whether a new connection can be opened (pg_trial.c). */
 #ifndef QUORATE_STORE_POSTGRES_PG_STORE_H
 #define QUORATE_STORE_POSTGRES_PG_STORE_H
 
@@ -16,6 +17,8 @@ struct pg_store_config {
     /* Idle connections stay open while probes work, since a server at its limit
      * would not give them back. */
     bool keeps_connections;
+    /* For so long PG_TRY_CONNECTION doesn't repeat a rejected login. */
+    uint64_t login_pause_ms;
     /* Called on any of the threads when jobs are done. */
     void (*ready)(void *arg);
     void *ready_arg;
@@ -33,9 +36,8 @@ void pg_store_close(struct pg_store *store);
 void pg_store_submit(struct pg_store *store, struct pg_job *job);
 void pg_store_release(struct pg_store *store);
 
-/* Returns whether both connections for writes are open. PG_TRY_CONNECTION would
- * then prove nothing, since it never replaces a connection or adds a fourth. */
-bool pg_store_is_connected(const struct pg_store *store);
+/* Lets the next PG_TRY_CONNECTION repeat a rejected login. */
+void pg_store_end_login_pause(struct pg_store *store);
 
 /* Appends the jobs that are done to a list. */
 void pg_store_take(struct pg_store *store, struct list *done);

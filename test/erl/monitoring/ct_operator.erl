@@ -227,9 +227,10 @@ undo({cut, [One, Other]}, Run) ->
     ct_site:mend(node(One, Run), node(Other, Run));
 undo({expire, Name}, #{site := Site} = Run) ->
     ct_site:renew_certificate(Site, node(Name, Run));
-undo({database, _}, #{site := Site}) ->
+undo({database, _}, #{site := Site, nodes := [Node | _]}) ->
     ok = ct_site:signal_database(Site, "CONT"),
     _ = ct_site:allow_connections(Site),
+    _ = ct_site:gate(Site, Node, "tolerance", 2), % repeats rejected logins
     ct_site:sql(Site, "DROP FUNCTION IF EXISTS quorate.dawdle CASCADE");
 undo(deployment, Run) ->
     await(not_open, fun() ->

@@ -27,14 +27,15 @@ init_per_testcase(Case, Config) -> [{site, ct_site:open(Case, kind(Case))} | Con
 end_per_testcase(Case, Config) ->
     ct_site:close(?config(site, Config), filename:join(?config(priv_dir, Config), Case)).
 
-kind(the_database_refuses_new_connections) -> #{store => postgres};
+kind(the_database_refuses_new_connections) -> #{store => postgres, window_ms => 12000};
 kind(two_workers_are_cut_apart) -> #{members => standalone};
 kind(manual_connections_are_left_alone) -> #{members => standalone};
 kind(_) -> #{}.
 
 %% Connections
 
-%% Writes go on over the open connections, and deployments hear of no trouble.
+%% Writes go on over the open connections, and deployments hear of no trouble. The pause after a
+%% rejected login is longer than the last gate waits, so that gate has to reach all members.
 the_database_refuses_new_connections(Config) ->
     {Site, [A, B, _]} = start(Config, ?THREE, []),
     Add = fun() -> on(A, fun() -> ct_shop:call(server, cart, add, 60000) end) end,

@@ -267,6 +267,7 @@ static const struct {
     {"deployment", "forget", 1, API_DEPLOY_FORGET, API_LEADER},
     {"deployment", "forget", 2, API_DEPLOY_FORGET, API_LEADER},
     {"store_manager", "status", 0, API_STORE_STATUS, API_LOCAL},
+    {"store_manager", "retry_logins", 0, API_RETRY_LOGINS, API_LOCAL},
     {"store_manager", "migrate", 1, API_STORE_MIGRATE, API_LEADER},
     {"store_manager", "accept", 0, API_STORE_ACCEPT, API_LEADER},
     {"store_manager", "accept", 1, API_STORE_ACCEPT, API_LEADER},

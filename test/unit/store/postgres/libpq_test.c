@@ -23,6 +23,8 @@ static void declarations_match_the_header(void **state)
     assert_int_equal(LIBPQ_DIAG_SEVERITY, PG_DIAG_SEVERITY_NONLOCALIZED);
     assert_int_equal(LIBPQ_DIAG_SQLSTATE, PG_DIAG_SQLSTATE);
     assert_int_equal(LIBPQ_DIAG_MESSAGE, PG_DIAG_MESSAGE_PRIMARY);
+    assert_int_equal(LIBPQ_ERRORS_VERBOSE, PQERRORS_VERBOSE);
+    assert_int_equal(sizeof(PGVerbosity), sizeof(int));
     assert_int_equal(sizeof(ConnStatusType), sizeof(int));
     assert_int_equal(sizeof(ExecStatusType), sizeof(int));
     assert_int_equal(sizeof(struct libpq_option), sizeof(PQconninfoOption));
