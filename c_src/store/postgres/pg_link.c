@@ -329,6 +329,7 @@ static int connect_link(struct pg_link *link)
                                        "fallback_application_name",
                                        "dbname",
                                        "sslrootcert",
+                                       "sslmode",
                                        NULL};
     struct buf error;
     struct buf url;
@@ -343,6 +344,7 @@ static int connect_link(struct pg_link *link)
                                       "quorate",
                                       (const char *)url.data,
                                       pg_url_roots((const char *)url.data),
+                                      pg_url_mode((const char *)url.data),
                                       NULL};
 
         link->conn = libpq.connect_start(keys, values, 1);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "store/postgres/pg_url.h"
 
+#include "base/ascii.h"
 #include "base/err.h"
 #include "io/sys.h"
 #include "settings/text.h"
@@ -12,7 +13,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-enum { URL_SIZE_MAX = 8192 };
+enum { URL_SIZE_MAX = 8192, KEY_SIZE_MAX = 40, PROBLEM_SIZE_MAX = 160 };
 
 static struct bytes from_environment(void)
 {
@@ -136,9 +137,6 @@ static void put_query(struct bytes query, struct buf *url)
         struct bytes key = take_until(&value, '=');
 
         has_mode |= bytes_is(key, "sslmode");
-        if (bytes_is(pair, "sslrootcert=system")) {
-            mode = "verify-full"; /* as from libpq 16 */
-        }
         if (bytes_is(pair, "ssl=true") || bytes_is(pair, "ssl=false")) {
             mode = bytes_is(value, "true") ? "verify-full" : "disable";
         } else if (pair.size > 0 && !is_for_others(key)) {
@@ -167,10 +165,142 @@ static void put_rest(struct bytes rest, struct buf *url)
     put_query(rest, url);
 }
 
-/* Returns what is wrong, or NULL. */
-static const char *put_url(struct bytes text, struct buf *url)
+/* --- Parameters ----------------------------------------------------------- */
+
+/* Returns the end of the list if libpq lacks this parameter. */
+static const struct libpq_option *find(const struct libpq_option *option,
+                                       struct bytes keyword)
+{
+    while (option->keyword != NULL && !bytes_is(keyword, option->keyword)) {
+        option++;
+    }
+    return option;
+}
+
+/* Returns the value in the URL or else in the environment; "" if none. */
+static const char *value_of(const struct libpq_option *options,
+                            const char *keyword)
+{
+    const struct libpq_option *option = find(options, bytes_of_string(keyword));
+    const char *value = option->value == NULL && option->variable != NULL
+                            ? getenv(option->variable)
+                            : option->value;
+
+    return value == NULL ? "" : value;
+}
+
+static bool names_system_roots(const struct libpq_option *options)
+{
+    return strcmp(value_of(options, "sslrootcert"), "system") == 0;
+}
+
+/* libpq 16 refuses this. Older ones take `system` for a missing file, and then
+ * verify nothing. */
+static bool has_weak_mode(const struct libpq_option *options)
+{
+    const char *mode = find(options, bytes_of_string("sslmode"))->value;
+
+    return names_system_roots(options) && mode != NULL &&
+           strcmp(mode, "verify-full") != 0;
+}
+
+/* Skips a value of the form `key=value key='value'`. */
+static void skip_value(struct bytes *text)
+{
+    const struct bytes rest = text_trimmed(*text);
+    const uint8_t end = rest.size > 0 && rest.data[0] == '\'' ? '\'' : ' ';
+    size_t size = end == ' ' ? 0 : 1;
+
+    while (size < rest.size && rest.data[size] != end) {
+        size += rest.data[size] == '\\' ? 2 : 1;
+    }
+    size = size_min(size + 1, rest.size);
+    *text = bytes_of(rest.data + size, rest.size - size);
+}
+
+/* Takes a parameter, and returns its key; an empty one if it has no `=`. */
+static struct bytes take_key(struct bytes *text, bool is_url)
+{
+    struct bytes pair = is_url ? take_until(text, '&') : *text;
+    const size_t size = pair.size;
+    const struct bytes key = take_until(&pair, '=');
+
+    if (!is_url) {
+        *text = pair;
+        skip_value(text);
+    }
+    return key.size < size ? text_trimmed(key) : bytes_of(NULL, 0);
+}
+
+static bool is_word(struct bytes key)
+{
+    static const char allowed[] = "abcdefghijklmnopqrstuvwxyz0123456789_-.";
+
+    for (size_t i = 0; i < key.size; i++) {
+        if (strchr(allowed, ascii_lower(key.data[i])) == NULL) {
+            return false;
+        }
+    }
+    return key.size > 0 && key.size <= KEY_SIZE_MAX;
+}
+
+/* What follows a password may be the rest of it, so it isn't quoted. */
+static const char *name_unknown(struct bytes key, struct bytes previous,
+                                char ret_text[PROBLEM_SIZE_MAX])
+{
+    struct bytes rest = key;
+
+    if ((bytes_is(previous, "password") || bytes_is(previous, "sslpassword")) &&
+        !take_prefix(&rest, "ssl")) {
+        return "libpq doesn't know the parameter after the password; remove "
+               "it, or escape the password";
+    }
+    (void)snprintf(ret_text, PROBLEM_SIZE_MAX,
+                   "the installed libpq doesn't know the parameter `%.*s`; "
+                   "correct or remove it, or install a newer libpq",
+                   (int)key.size, (const char *)key.data);
+    return ret_text;
+}
+
+/* libpq's own message may quote the password. */
+static const char *explain_refusal(struct bytes text, bool is_url,
+                                   char ret_text[PROBLEM_SIZE_MAX])
+{
+    struct libpq_option *known = libpq.parse_url("", NULL);
+    struct bytes previous = bytes_of(NULL, 0);
+    const char *problem =
+        "the form is postgres://USER:PASSWORD@HOST:PORT/DATABASE, without "
+        "quotes, with `%` written as %25, and each parameter as KEY=VALUE";
+
+    if (known == NULL) {
+        return problem;
+    }
+    if (is_url) {
+        if (memchr(text.data, '@', text.size) != NULL) {
+            (void)take_until(&text, '@');
+        }
+        (void)take_until(&text, '?');
+    }
+    for (struct bytes key = take_key(&text, is_url); is_word(key);
+         key = take_key(&text, is_url)) {
+        if (find(known, key)->keyword == NULL) {
+            problem = name_unknown(key, previous, ret_text);
+            break;
+        }
+        previous = key;
+    }
+    libpq.free_url(known);
+    return problem;
+}
+
+/* --- Reading -------------------------------------------------------------- */
+
+/* Returns what is wrong, which may be in `ret_text`, or NULL. */
+static const char *put_url(struct bytes text, struct buf *url,
+                           char ret_text[PROBLEM_SIZE_MAX])
 {
     bool is_url;
+    bool is_weak;
     struct libpq_option *options;
 
     text = text_trimmed(text);
@@ -200,17 +330,20 @@ static const char *put_url(struct bytes text, struct buf *url)
     }
     options = libpq.parse_url((const char *)url->data, NULL);
     if (options == NULL) {
-        return "the form is postgres://USER:PASSWORD@HOST:PORT/DATABASE, "
-               "without quotes, with `%` written as %25, and only with "
-               "parameters of libpq, or those of Ecto's pool";
+        return explain_refusal(bytes_of(url->data, url->size - 1), is_url,
+                               ret_text);
     }
+    is_weak = has_weak_mode(options);
     libpq.free_url(options);
-    return NULL;
+    return is_weak ? "a weak sslmode may not be used with sslrootcert=system; "
+                     "use sslmode=verify-full"
+                   : NULL;
 }
 
 int pg_url_read(const char *file, struct buf *ret_url, struct buf *error)
 {
     const char *problem = NULL;
+    char problem_text[PROBLEM_SIZE_MAX];
     struct bytes text = from_environment();
     struct buf content;
     struct buf decoded;
@@ -230,7 +363,7 @@ int pg_url_read(const char *file, struct buf *ret_url, struct buf *error)
         /* All at once, so that growing leaves no copy in freed memory. */
         problem = buf_reserve(ret_url, URL_SIZE_MAX) == NULL
                       ? err_text(ERR_NOMEM)
-                      : put_url(text, ret_url);
+                      : put_url(text, ret_url, problem_text);
     }
     if (problem != NULL) {
         buf_printf(error, "the PostgreSQL URL in %s is invalid: %s",
@@ -243,21 +376,6 @@ int pg_url_read(const char *file, struct buf *ret_url, struct buf *error)
 }
 
 /* --- Hosts and root certificates ------------------------------------------ */
-
-/* Returns the value in the URL or else in the environment; "" if none. */
-static const char *value_of(const struct libpq_option *option,
-                            const char *keyword)
-{
-    const char *value;
-
-    while (option->keyword != NULL && strcmp(option->keyword, keyword) != 0) {
-        option++;
-    }
-    value = option->value == NULL && option->variable != NULL
-                ? getenv(option->variable)
-                : option->value;
-    return value == NULL ? "" : value;
-}
 
 static bool user_has_roots(void)
 {
@@ -313,17 +431,28 @@ bool pg_url_has_one_host(const char *url)
 const char *pg_url_roots(const char *url)
 {
     struct libpq_option *options = libpq.parse_url(url, NULL);
-    const char *roots;
     bool is_needed;
 
     if (options == NULL) {
         return NULL;
     }
-    roots = value_of(options, "sslrootcert");
-    is_needed = strcmp(value_of(options, "sslmode"), "verify-full") == 0 &&
-                (strcmp(roots, "system") == 0 ||
-                 (roots[0] == '\0' && value_of(options, "service")[0] == '\0' &&
-                  !user_has_roots()));
+    is_needed = names_system_roots(options) ||
+                (strcmp(value_of(options, "sslmode"), "verify-full") == 0 &&
+                 value_of(options, "sslrootcert")[0] == '\0' &&
+                 value_of(options, "service")[0] == '\0' && !user_has_roots());
     libpq.free_url(options);
     return is_needed ? system_roots() : NULL;
+}
+
+const char *pg_url_mode(const char *url)
+{
+    struct libpq_option *options = libpq.parse_url(url, NULL);
+    bool must_verify;
+
+    if (options == NULL) {
+        return NULL;
+    }
+    must_verify = names_system_roots(options);
+    libpq.free_url(options);
+    return must_verify ? "verify-full" : NULL;
 }

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The connection string: from the file `postgres_url_file`, or else from the
  * environment. It may have a password, so it is no setting, and no message
- * quotes any part of it. */
+ * quotes any part of it but the name of an unknown parameter. */
 #ifndef QUORATE_STORE_POSTGRES_PG_URL_H
 #define QUORATE_STORE_POSTGRES_PG_URL_H
 
@@ -22,6 +22,10 @@ bool pg_url_is_given(const char *file);
  * pg_url_read() verifies the server's name and has no roots of its own; else
  * NULL. Before version 16, libpq has no way to use them. */
 const char *pg_url_roots(const char *url);
+
+/* Returns the `sslmode` that `sslrootcert=system` implies since libpq 16, or
+ * NULL. */
+const char *pg_url_mode(const char *url);
 
 bool pg_url_has_one_host(const char *url);
 

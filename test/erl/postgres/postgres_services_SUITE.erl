@@ -97,7 +97,10 @@ certificates(Config) ->
     Node = start(Config, "e", [{postgres_url, Url}]),
     await_status(Node, unavailable, "sslrootcert=FILE"),
     await_status(ct_database:restart(Node, [{postgres_url, Url ++ "&sslmode=require"}]), ready),
+    System = test_postgres:url(Server) ++ "?sslrootcert=%73ystem",
+    await_status(ct_database:restart(Node, [{postgres_url, System}]), unavailable, "verify failed"),
     true = quorate_ct:call(Node, os, putenv, ["SSL_CERT_FILE", Cert]),
+    await_status(ct_database:restart(Node, [{postgres_url, System}]), ready),
     await_status(ct_database:restart(Node, [{postgres_url, Url}]), ready).
 
 client(Config, Args) -> script(Config, ["client", "." | Args]).

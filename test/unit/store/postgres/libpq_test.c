@@ -68,7 +68,7 @@ static void urls_are_cleaned_or_refused_without_quoting_them(void **state)
         {"postgres://u:hush@h/d?pool_size=3", "postgresql://u:hush@h/d"},
         {"ecto://u:hush@h/d?socket_dir=/run/pg&schema=public",
          "postgresql://u:hush@h/d?host=/run/pg"},
-        {"postgres://h/d?sslrootcert=system",
+        {"postgres://h/d?sslrootcert=system&ssl=true",
          "postgresql://h/d?sslrootcert=system&sslmode=verify-full"},
         {"postgres://u:hush@h/d?ssl=yes", NULL},
         {"host=h password=hu@sh", "host=h password=hu@sh"},
@@ -106,6 +106,53 @@ static void urls_are_cleaned_or_refused_without_quoting_them(void **state)
     }
 }
 
+static void assert_refused(const char *given, const char *text)
+{
+    struct buf error;
+    struct buf url;
+
+    assert_int_equal(setenv(PG_URL_VARIABLE, given, 1), 0);
+    buf_init(&error, 1024);
+    assert_int_equal(pg_url_read("", &url, &error), ERR_BADARG);
+    buf_put_u8(&error, 0);
+    assert_non_null(strstr((char *)error.data, text));
+    assert_null(strstr((char *)error.data, "hush"));
+    buf_wipe(&url);
+    buf_close(&error);
+}
+
+static void an_unknown_parameter_is_named(void **state)
+{
+    (void)state;
+    assert_refused("postgres://u:hush@h/d?sslca=hush.pem", "`sslca`");
+    assert_refused("ecto://u:a?hush=1@h/d?pool_size=3&port=1&Ssl-2=",
+                   "`Ssl-2`");
+    assert_refused("postgres://h/d?ssl=yes", "`ssl`");
+    assert_refused("postgres://h/d?password=hush&sslca=f", "`sslca`");
+    assert_refused("password = 'a\\' hush=1' user=a\\ hush=2 tls = 1", "`tls`");
+    assert_refused("postgres://h/d?password=a&hush=1", "after the password");
+    assert_refused("host=h password=a hush=1", "after the password");
+    assert_refused("postgres://h/d?port=1&hush", "KEY=VALUE");
+    assert_refused("mysql://u:hush@h/d?a=1", "the form is");
+}
+
+static void the_systems_roots_always_verify(void **state)
+{
+    const char *weak = "a weak sslmode may not be used";
+
+    (void)state;
+    assert_refused("postgres://h?sslrootcert=system&sslmode=require", weak);
+    assert_refused("postgres://h?sslmode=verify-ca&sslrootcert=%73ystem", weak);
+    assert_refused("ecto://h?ssl=false&sslrootcert=system", weak);
+    assert_refused("sslrootcert=system sslmode=prefer", weak);
+    assert_string_equal(pg_url_mode("sslrootcert=system"), "verify-full");
+    assert_null(pg_url_mode("sslrootcert=ca.pem"));
+    assert_int_equal(setenv("PGSSLROOTCERT", "system", 1), 0);
+    assert_refused("postgres://h?sslmode=require", weak);
+    assert_string_equal(pg_url_mode("postgresql://h"), "verify-full");
+    assert_int_equal(unsetenv("PGSSLROOTCERT"), 0);
+}
+
 /* With any root certificates `require` would verify, too. */
 static void only_full_verification_gets_the_systems_roots(void **state)
 {
@@ -119,8 +166,7 @@ static void only_full_verification_gets_the_systems_roots(void **state)
     assert_int_equal(setenv("SSL_CERT_FILE", "/dev/null", 1), 0);
     assert_string_equal(pg_url_roots("postgresql://h?sslmode=verify-full"),
                         "/dev/null");
-    assert_string_equal(pg_url_roots("sslmode=verify-full sslrootcert=system"),
-                        "/dev/null");
+    assert_string_equal(pg_url_roots("sslrootcert=system"), "/dev/null");
     assert_null(pg_url_roots("sslmode=verify-full sslrootcert=ca.pem"));
     assert_null(pg_url_roots("sslmode=verify-ca"));
     assert_null(pg_url_roots("sslmode=require"));
@@ -134,6 +180,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(declarations_match_the_header),
         cmocka_unit_test(urls_are_cleaned_or_refused_without_quoting_them),
+        cmocka_unit_test(an_unknown_parameter_is_named),
+        cmocka_unit_test(the_systems_roots_always_verify),
         cmocka_unit_test(only_full_verification_gets_the_systems_roots),
     };
 
