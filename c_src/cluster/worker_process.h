@@ -26,7 +26,8 @@ enum {
     WORKER_HAS_DURABLE_TREES = 16, /* no rule of the log reads this */
     /* Every worker has these. The log and members of 0.13 still read them. */
     WORKER_CAPABILITIES = 31,
-    WORKER_CONNECTS_MANUALLY = 32, /* it has `dist_auto_connect` */
+    /* It has `dist_auto_connect`, so members of 0.13 don't have it pinged. */
+    WORKER_CONNECTS_MANUALLY = 32,
 };
 
 struct worker_process {

@@ -161,7 +161,7 @@ effect({attach, Member, Incarnation, Clock}, #state{table = Table} = State) ->
              provisional => quorate_sandbox_table:provisional(Table),
              limited_leases => true,
              surveys => true, chains => true, periodic_timers => true, config => true,
-             holds_timers => true, durable_trees => true,
+             holds_timers => true, durable_trees => true, probes_ports => true,
              connects_manually => application:get_env(kernel, dist_auto_connect) =/= undefined,
              job_options => true, job_states => true, serves => State#state.serves,
              zone => State#state.zone, release => release()},

@@ -4,7 +4,7 @@
 %% time, and connects to each node that has an embedded member and our cluster's name.
 -module(quorate_peer_search).
 
--export([run/3, family/0]).
+-export([run/3]).
 
 -export_type([finding/0, known/0]).
 
@@ -31,14 +31,6 @@ run(Names, Settings, Known) ->
                  ++ [Finding || {_, {ok, {_, Findings}}} <- Hosts, Finding <- Findings]),
      maps:from_list([{Address, Host} || {Address, {ok, Host}} <- Hosts])}.
 
-%% @doc Returns the address family of this node's distribution.
--spec family() -> inet | inet6.
-family() ->
-    case init:get_argument(proto_dist) of
-        {ok, [["inet6_" ++ _ | _] | _]} -> inet6;
-        _ -> inet
-    end.
-
 %% Internals
 
 each(Fun, Items) ->
@@ -56,7 +48,7 @@ each(Fun, Items) ->
 resolve(Name) ->
     case inet:parse_strict_address(Name) of
         {ok, Address} -> {ok, [Address]};
-        {error, _} -> resolved(inet:getaddrs(Name, family(), ?DNS_MS), Name)
+        {error, _} -> resolved(inet:getaddrs(Name, quorate_port_probe:family(), ?DNS_MS), Name)
     end.
 
 %% The system's resolver reports a failing server as an unknown name, and so does a search through
@@ -76,7 +68,7 @@ resolved({error, First}, Name) ->
        ++ [Otherwise]).
 
 lookup(Name) ->
-    Type = case family() of inet -> a; inet6 -> aaaa end,
+    Type = case quorate_port_probe:family() of inet -> a; inet6 -> aaaa end,
     case inet_res:resolve(Name, in, Type, [], ?DNS_MS) of
         {ok, Message} ->
             {ok, [inet_dns:rr(Record, data) || Record <- inet_dns:msg(Message, anlist),
@@ -152,7 +144,7 @@ connect(Node) ->
 
 is_at(Node, Address) ->
     [_, Host] = string:split(atom_to_list(Node), "@"),
-    inet:getaddr(Host, family(), ?DNS_MS) =:= {ok, Address}.
+    inet:getaddr(Host, quorate_port_probe:family(), ?DNS_MS) =:= {ok, Address}.
 
 is_local({127, _, _, _}) ->
     true;

@@ -5,24 +5,31 @@
 %% ports.
 %%
 %% Nothing happens here until a call fails; quorate_worker_pings adds to the finding before that.
-%% This node then probes that worker until it connects, or loses its lease. It also asks the other
-%% workers to do so, because placement avoids a worker only if most of them report it.
+%% This node then probes that worker's port, and asks its connected workers to do so, because
+%% placement avoids a worker only if most of them report it.
+%%
+%% A connection that the application hasn't asked for does harm (quorate_port_probe). So only a node
+%% whose own call has failed at an open port repeats that attempt, until it succeeds once. If it
+%% keeps failing, as with a wrong cookie, the others take this node's word for it: being connected
+%% to it, they have the same cookie and authorities.
 -module(quorate_unreachable).
 -behaviour(gen_server).
 
 -export([start_link/0, note/2, summary/0]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 
--record(peer, {since :: integer(),                    % of the first failure or request
-               probe_at :: integer(),
-               ask_at = never :: integer() | never}). % `never' if no call of this node has failed
+-record(peer, {since :: integer(),                   % of the first failure or request
+               port = unknown :: unknown | open | closed,
+               ask_at = never :: integer() | never,  % `never' if no call of this node has failed
+               believed_until :: integer()}).        % another node can't connect to the open port
 
--type peers() :: #{node() => #peer{}}.
+-record(state, {peers = #{} :: #{node() => #peer{}},
+                is_looking = false :: boolean()}).
 
--define(LOOK_MS, 2000).
+-define(LOOK_MS, 3000).
 -define(LASTING_MS, 10000).
--define(PROBE_MS, 4000).
--define(ASK_MS, 30000).
+-define(ASK_MS, 8000).
+-define(BELIEVE_MS, 20000).
 %% REACHABILITY_PEERS_MAX of the members.
 -define(REPORTED_MAX, 64).
 
@@ -56,72 +63,93 @@ summary() ->
         _ -> Finding#{unreachable => lists:sublist(Nodes, ?REPORTED_MAX)}
     end.
 
--spec init([]) -> {ok, peers()}.
+-spec init([]) -> {ok, #state{}}.
 init([]) ->
+    ok = net_kernel:monitor_nodes(true, [{node_type, all}]),
     ok = quorate_node_table:put_unreachable([]),
-    {ok, #{}}.
+    {ok, #state{}}.
 
--spec handle_call(term(), gen_server:from(), peers()) -> {reply, {error, unknown}, peers()}.
-handle_call(_, _, Peers) -> {reply, {error, unknown}, Peers}.
+-spec handle_call(term(), gen_server:from(), #state{}) -> {reply, {error, unknown}, #state{}}.
+handle_call(_, _, State) -> {reply, {error, unknown}, State}.
 
--spec handle_cast({failed, node()}, peers()) -> {noreply, peers()}.
-handle_cast({failed, Node}, Before) ->
-    case watch(Node, Before) of
-        #{Node := #peer{ask_at = never, since = Since} = Peer} = Peers ->
-            {noreply, Peers#{Node := Peer#peer{ask_at = Since}}};
-        Peers ->
-            {noreply, Peers}
-    end.
+-spec handle_cast({failed, node()}, #state{}) -> {noreply, #state{}}.
+handle_cast({failed, Node}, State) ->
+    Own = fun(#peer{ask_at = never, since = Since} = Peer, _) -> Peer#peer{ask_at = Since};
+             (Peer, _) -> Peer
+          end,
+    {noreply, watch(Node, Own, State)}.
 
--spec handle_info(term(), peers()) -> {noreply, peers()}.
-handle_info({probe, Node}, Peers) when is_atom(Node), Node =/= node() ->
-    {noreply, watch(Node, Peers)};
-handle_info(look, Before) ->
+-spec handle_info(term(), #state{}) -> {noreply, #state{}}.
+handle_info({unreachable, Node, closed}, State) when is_atom(Node), Node =/= node() ->
+    {noreply, watch(Node, fun(Peer, _) -> Peer end, State)};
+handle_info({unreachable, Node, open}, State) when is_atom(Node), Node =/= node() ->
+    Believe = fun(Peer, Now) ->
+        Peer#peer{since = Now - ?LASTING_MS, believed_until = Now + ?BELIEVE_MS}
+    end,
+    {noreply, watch(Node, Believe, State)};
+handle_info({nodeup, Node, _}, #state{peers = Peers} = State) ->
+    {noreply, State#state{peers = maps:remove(Node, Peers)}};
+handle_info(look, #state{peers = Before}) ->
+    Peers = look(maps:without(nodes(connected), Before)),
     Now = quorate_deadline:now_ms(),
-    Peers = look(maps:without(nodes(connected), Before), Now),
-    Lasting = [Node || {Node, #peer{since = Since}} <- maps:to_list(Peers),
-                       Now - Since >= ?LASTING_MS],
+    Lasting = [Node || {Node, Peer} <- maps:to_list(Peers), is_lasting(Peer, Now)],
     ok = quorate_node_table:put_unreachable(lists:sort(Lasting)),
-    _ = Peers =/= #{} andalso erlang:send_after(?LOOK_MS, self(), look),
-    {noreply, Peers};
-handle_info(_, Peers) ->
-    {noreply, Peers}.
+    {noreply, schedule(#state{peers = Peers})};
+handle_info(_, State) ->
+    {noreply, State}.
 
 %% Internals
 
-watch(Node, Peers) when is_map_key(Node, Peers) ->
-    Peers;
-watch(Node, Peers) ->
-    _ = Peers =:= #{} andalso erlang:send_after(?LOOK_MS, self(), look),
+watch(Node, Change, #state{peers = Peers} = State) ->
     Now = quorate_deadline:now_ms(),
-    Peers#{Node => #peer{since = Now, probe_at = Now}}.
+    Peer = maps:get(Node, Peers, #peer{since = Now, believed_until = Now}),
+    schedule(State#state{peers = Peers#{Node => Change(Peer, Now)}}).
 
-look(Peers, _) when Peers =:= #{} ->
+schedule(#state{peers = Peers, is_looking = false} = State) when Peers =/= #{} ->
+    _ = erlang:send_after(?LOOK_MS, self(), look),
+    State#state{is_looking = true};
+schedule(State) ->
+    State.
+
+is_lasting(#peer{since = Since}, Now) -> Now - Since >= ?LASTING_MS.
+
+look(Peers) when Peers =:= #{} ->
     Peers;
-look(Peers, Now) ->
+look(Peers) ->
     case quorate_client:repeatable(quorate, workers, [], ?LOOK_MS) of
         {error, _} ->
+            Now = quorate_deadline:now_ms(),
             maps:map(fun(_, Peer) -> postpone(Peer, Now) end, Peers);
         Rows ->
             Workers = [Node || #{name := Node, up := true} <- Rows],
-            Others = Workers -- [node() | maps:keys(Peers)],
-            maps:map(fun(Node, Peer) -> ask(Others, Node, probe(Node, Peer, Now), Now) end,
-                     maps:with(Workers, Peers))
+            probe(maps:with(Workers, Peers), Workers -- [node() | maps:keys(Peers)])
     end.
 
 %% Nothing is probed while the leases are unknown, so that time proves nothing. Reports stay.
 postpone(#peer{since = Since} = Peer, Now) when Now - Since < ?LASTING_MS -> Peer#peer{since = Now};
 postpone(Peer, _) -> Peer.
 
-%% Any message makes the runtime connect. A later look sees the result.
-probe(Node, #peer{probe_at = At} = Peer, Now) when Now >= At ->
-    ok = quorate_remote:send({?MODULE, Node}, hello),
-    Peer#peer{probe_at = Now + ?PROBE_MS};
-probe(_, Peer, _) ->
-    Peer.
+probe(Peers, Others) ->
+    Closed = quorate_port_probe:silent(maps:keys(Peers), ?LOOK_MS),
+    Now = quorate_deadline:now_ms(),
+    Judge = fun(Node, Peer) -> judge(Node, lists:member(Node, Closed), Peer, Now) end,
+    maps:map(fun(Node, Peer) -> ask(Others, Node, Peer, Now) end, maps:filtermap(Judge, Peers)).
 
-ask(Others, Node, #peer{ask_at = At} = Peer, Now) when At =/= never, Now >= At ->
-    lists:foreach(fun(Other) -> quorate_remote:send({?MODULE, Other}, {probe, Node}) end, Others),
+judge(_, true = _IsClosed, Peer, _) ->
+    {true, Peer#peer{port = closed}};
+judge(_, false, #peer{port = closed}, _) ->
+    false;
+judge(_, false, #peer{ask_at = never, believed_until = Until}, Now) ->
+    Now < Until;
+judge(Node, false, Peer, _) ->
+    ok = quorate_remote:send({?MODULE, Node}, hello), % any message makes the runtime connect
+    {true, Peer#peer{port = open}}.
+
+%% The others can test a closed port themselves. They hear of an open one only when that is certain.
+ask(Others, Node, #peer{ask_at = At, port = Port, since = Since} = Peer, Now)
+  when At =/= never, Now >= At, Port =:= closed orelse Now - Since >= ?LASTING_MS ->
+    _ = [quorate_remote:send({?MODULE, Other}, {unreachable, Node, Port}, noconnect)
+         || Other <- Others],
     Peer#peer{ask_at = Now + ?ASK_MS};
 ask(_, _, Peer, _) ->
     Peer.

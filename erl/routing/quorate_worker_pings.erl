@@ -1,8 +1,8 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc Pings the workers that the member names every few seconds (c_src/node/workers/pings.c), and
-%% keeps those that repeatedly don't answer, for the finding `workers_apart'. A ping opens a missing
-%% connection, and notices one whose packets vanish long before `net_ticktime'.
+%% keeps those that repeatedly don't answer, for the finding `workers_apart'. A ping opens no
+%% connection (quorate_port_probe), and notices one whose packets vanish long before `net_ticktime'.
 %%
 %% Placement ignores the result. It goes only by calls that have failed (quorate_unreachable).
 -module(quorate_worker_pings).
@@ -39,9 +39,8 @@ handle_call(_, _, Failures) -> {reply, {error, unknown}, Failures}.
 -spec handle_cast({ping, [term()]}, failures()) -> {noreply, failures(), timeout()}.
 handle_cast({ping, Given}, Before) ->
     Nodes = [Node || Node <- newest(Given), is_atom(Node)],
-    Answers = quorate_remote:multicall(Nodes, erlang, is_alive, [], ?PING_MS),
     Failures = [{Node, maps:get(Node, Before, 0) + 1}
-                || {Node, Answer} <- lists:zip(Nodes, Answers), Answer =/= {ok, true}],
+                || Node <- quorate_port_probe:silent(Nodes, ?PING_MS)],
     {noreply, publish(maps:from_list(Failures)), ?KEEP_MS}.
 
 -spec handle_info(term(), failures()) -> {noreply, failures()} | {noreply, failures(), timeout()}.

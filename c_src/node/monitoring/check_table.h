@@ -392,7 +392,7 @@
           "Most other workers can't connect to this worker, so their calls "   \
           "to its sandboxes fail.",                                            \
           "It gets only the servers that it calls itself, and sandboxes "      \
-          "that fit nowhere else. The other workers keep trying to connect.",  \
+          "that fit nowhere else. The other workers keep testing it.",         \
           "Open its distribution port, and compare its cookie and TLS "        \
           "settings. Meanwhile, `quorate worker drain` moves its sandboxes "   \
           "away.")                                                             \

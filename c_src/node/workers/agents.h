@@ -80,6 +80,7 @@ struct agent {
     uint32_t sandboxes_max;
     bool takes_none; /* its limit is 0 */
     bool connects_manually;
+    bool probes_ports; /* a worker of 0.13 would connect to those it pings */
     uint64_t pings_due_ms; /* see pings.c */
     struct agent_config config;
     struct bytes releases;  /* its offer (registry/releases.h); owned */

@@ -390,6 +390,7 @@ static void attach(struct node *node, struct link *link,
     agent->sandboxes_max = message->sandboxes_max;
     agent->takes_none = message->takes_none;
     agent->connects_manually = message->connects_manually;
+    agent->probes_ports = message->probes_ports;
     agent->releases_told = 0;
     agent->zone_due_ms = 0;
     agent->serves = message->serves;

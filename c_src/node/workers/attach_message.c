@@ -75,6 +75,7 @@ int attach_message_read(struct bytes body, struct attach_message *ret_message)
         {"provisional", AS_RAW(&message.provisional)},
         {"connects_manually",
          AS_NOTED(&message.is_current, AS_BOOL(&message.connects_manually))},
+        {"probes_ports", AS_BOOL(&message.probes_ports)},
         {"releases", AS_CALL(read_releases, &message.releases)},
         {"zone", AS_BINARY_IN(&message.zone, 0, LOCATION_NAME_SIZE_MAX)},
         {"serves", AS_CALL(attach_message_serves, &message.serves)},

@@ -20,6 +20,7 @@ struct attach_message {
     uint32_t sandboxes_max; /* 0: no limit given */
     bool takes_none;        /* the limit is 0 */
     bool connects_manually;
+    bool probes_ports;
     bool is_current; /* of 0.13 or later, which have that key */
     enum worker_serves serves;
     struct bytes running;     /* raw list */

@@ -3,22 +3,21 @@
  * when they need each other, so a closed port would otherwise show when
  * sandboxes move, which is too late. The worker reports the failures as
  * `workers_apart` (quorate_worker_pings). */
-#include "cluster/worker_process.h"
 #include "etf/build.h"
 #include "node/workers/internal.h"
 
 enum {
     ROUNDS_A_WINDOW = 12, /* of `health_window_ms` */
     PAUSE_MIN_MS = 1000,
-    /* A large cluster must not get a connection for each pair. */
+    /* A large cluster must not test each pair. */
     PINGED_MAX = 32,
 };
 
+/* Nobody calls a worker that takes no sandboxes, so it may have no open port.
+ */
 static bool takes_pings(const struct worker *worker)
 {
-    return worker->lease != 0 &&
-           (worker_process_decode(worker->process).features &
-            WORKER_CONNECTS_MANUALLY) == 0;
+    return worker->lease != 0 && worker->serves != SERVES_NONE;
 }
 
 /* Lists the workers that follow this one in the table, as in a ring. */
@@ -49,7 +48,7 @@ void pings_put(const struct node *node, struct agent *agent,
     const struct worker *own;
     struct term_list list;
 
-    if (agent->connects_manually || node->now_ms < agent->pings_due_ms) {
+    if (!agent->probes_ports || node->now_ms < agent->pings_due_ms) {
         return;
     }
     agent->pings_due_ms =

@@ -18,7 +18,8 @@ all() -> [{group, connections}, {group, others}].
 
 groups() ->
     [{connections, [parallel], [the_database_refuses_new_connections, two_workers_are_cut_apart,
-                                manual_connections_are_left_alone]},
+                                pings_connect_nothing, pings_connect_nothing_over_tls,
+                                a_failed_call_connects_no_others]},
      {others, [parallel], [a_label_on_one_worker, standbys_fill_a_member,
                            other_tables_fill, a_collector_hangs, a_scheduler_goes_offline]}].
 
@@ -29,7 +30,9 @@ end_per_testcase(Case, Config) ->
 
 kind(the_database_refuses_new_connections) -> #{store => postgres, window_ms => 12000};
 kind(two_workers_are_cut_apart) -> #{members => standalone};
-kind(manual_connections_are_left_alone) -> #{members => standalone};
+kind(pings_connect_nothing) -> #{members => standalone};
+kind(pings_connect_nothing_over_tls) -> #{members => standalone, tls => true};
+kind(a_failed_call_connects_no_others) -> #{members => standalone};
 kind(_) -> #{}.
 
 %% Connections
@@ -63,24 +66,39 @@ two_workers_are_cut_apart(Config) ->
     ok = ct_site:mend(B, C),
     ?assertMatch({0, _}, gate(Site, A, "tolerance", 60)).
 
-%% The pings connect the other two, and then have had several rounds.
-manual_connections_are_left_alone(Config) ->
-    Site = ?config(site, Config),
-    Start = fun(Name, Prepare) ->
-        ct_site:start_node(Site, #{name => Name, options => #{prepare => Prepare}}, [])
+%% The finding takes several rounds of pings.
+pings_connect_nothing(Config) ->
+    {#{context := Context} = Site, [A, B, C] = Nodes} = start_apart(Config),
+    [ok = on(Node, fun() -> logger:set_primary_config(level, notice) end) || Node <- Nodes],
+    Log = ct_fleet:log(Context, A),
+    ok = ct_site:cut(B, C),
+    ?awaitMatch([{<<"b@", _/binary>>, <<"count: 1", _/binary>>},
+                 {<<"c@", _/binary>>, <<"count: 1", _/binary>>}],
+                lists:sort(details(Site, A, workers_apart))),
+    ok = ct_site:mend(B, C),
+    ?assertMatch({0, _}, gate(Site, A, "tolerance", 60)),
+    ?assertEqual([[], [], []], [quorate_ct:call(Node, erlang, nodes, []) || Node <- Nodes]),
+    ?assertEqual(Log, ct_fleet:log(Context, A)).
+
+pings_connect_nothing_over_tls(Config) -> pings_connect_nothing(Config).
+
+%% Neither the report of the failed call nor its end makes a connection, as `a' is idle.
+a_failed_call_connects_no_others(Config) ->
+    {Site, [A, B, #{node := Apart} = C] = Nodes} = start_apart(Config),
+    Tell = fun(Verb) ->
+        [{0, _} = cli(Site, C, ["worker", Verb, atom_to_list(Name)]) || #{node := Name} <- [A, B]]
     end,
-    Once = fun() -> application:set_env(kernel, dist_auto_connect, once) end,
-    [#{node := Manual} = A, B, #{node := Other}] =
-        ct_fleet:each(fun({Name, Prepare}) -> Start(Name, Prepare) end,
-                      [{"a", Once}, {"b", fun() -> ok end}, {"c", fun() -> ok end}]),
-    ?assertMatch({0, _}, gate(Site, A, "tolerance", 90)),
-    ?awaitMatch([_, _, _], [Up || #{up := true} = Up <- on(B, fun quorate:workers/0)]),
-    [begin
-         _ = quorate_ct:call(B, erlang, disconnect_node, [Other]),
-         ?awaitMatch([Other], quorate_ct:call(B, erlang, nodes, []) -- [Manual])
-     end || _ <- [1, 2, 3, 4]],
-    ?assertEqual([], quorate_ct:call(A, erlang, nodes, [])),
-    ?assertMatch({0, _}, gate(Site, A, "tolerance", 60)).
+    Tell("cordon"),
+    {ok, _} = on(C, fun() -> ct_shop:call(server, cart, add, 60000) end),
+    Tell("uncordon"),
+    ok = ct_site:cut(B, C),
+    ?assertMatch({error, _}, on(B, fun() -> ct_shop:call(server, cart, add, 2000) end)),
+    Reported = fun() -> quorate_ct:call(B, quorate_node_table, unreachable, []) end,
+    ?awaitMatch([Apart], Reported()),
+    ok = ct_site:mend(B, C),
+    ?awaitMatch([], Reported()),
+    ?assertMatch({0, _}, gate(Site, A, "tolerance", 60)),
+    ?assertEqual([[], [], []], [quorate_ct:call(Node, erlang, nodes, []) || Node <- Nodes]).
 
 %% Others
 
@@ -150,3 +168,15 @@ a_scheduler_goes_offline(Config) ->
 start(Config, Names, Settings) ->
     Site = ?config(site, Config),
     {Site, ct_site:start(Site, Names, ct_shop:site_options(Settings))}.
+
+%% Workers that only share their members. The last one connects only when it is told to.
+start_apart(Config) ->
+    Site = ?config(site, Config),
+    #{prepare := Prepare} = Options = ct_shop:site_options([]),
+    Once = fun() -> ok = application:set_env(kernel, dist_auto_connect, once), Prepare() end,
+    Start = fun({Name, Its}) -> ct_site:start_node(Site, #{name => Name, options => Its}, []) end,
+    [A | _] = Nodes = ct_fleet:each(Start, [{"a", Options}, {"b", Options},
+                                            {"c", Options#{prepare := Once}}]),
+    ?assertMatch({0, _}, gate(Site, A, "tolerance", 90)),
+    ?awaitMatch([_, _, _], [Up || #{up := true} = Up <- on(A, fun quorate:workers/0)]),
+    {Site, Nodes}.

@@ -197,18 +197,18 @@ refuse_connections(Site, full) -> sql(Site, "ALTER ROLE quorate CONNECTION LIMIT
 allow_connections(Site) ->
     sql(Site, "ALTER ROLE quorate PASSWORD 'secret-4711' CONNECTION LIMIT -1").
 
-%% Cuts only Erlang's distribution between two nodes. Their members aren't affected.
+%% Closes only the ports of Erlang's distribution between two nodes. Their members aren't affected.
 -spec cut(site_node(), site_node()) -> ok.
-cut(Node, #{node := Other}) ->
-    on(Node, fun() ->
-        true = erlang:set_cookie(Other, wrong),
-        _ = erlang:disconnect_node(Other),
-        ok
-    end).
+cut(#{node := One} = First, #{node := Other} = Second) ->
+    ok = on(First, fun() -> ct_closed_ports:close(Other) end),
+    ok = on(Second, fun() -> ct_closed_ports:close(One) end),
+    _ = quorate_ct:call(First, erlang, disconnect_node, [Other]),
+    ok.
 
 -spec mend(site_node(), site_node()) -> ok.
-mend(Node, #{node := Other}) ->
-    on(Node, fun() -> true = erlang:set_cookie(Other, erlang:get_cookie()), ok end).
+mend(#{node := One} = First, #{node := Other} = Second) ->
+    ok = on(First, fun() -> ct_closed_ports:open(Other) end),
+    on(Second, fun() -> ct_closed_ports:open(One) end).
 
 %% Internals
 

@@ -150,6 +150,23 @@ static void outboxes_need_a_grown_cluster(void **state)
     assert_true(is_told(f, worker, "long_chains=>true"));
 }
 
+/* A worker of 0.13 would connect to the workers on the list. */
+static void only_a_worker_that_probes_ports_pings(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *worker;
+
+    fixture_keep_leases(f);
+    await(f, node_is_at_floor(f->node));
+    worker = fixture_worker(f, 0, NAME, "[]");
+    assert_false(is_told(f, worker, "ping=>"));
+    (void)fixture_worker(f, 1, "other@host", "[]");
+    remote_forget(worker);
+    worker_attach(worker, WORKER_RUN, 2000, "[]", ", probes_ports => true");
+    await(f, remote_heard(worker, "attached") != NULL);
+    assert_true(is_told(f, worker, "other@host"));
+}
+
 static void a_worker_before_0_13_is_refused(void **state)
 {
     struct fixture *f = *state;
@@ -289,6 +306,7 @@ int main(void)
         TEST(a_renewal_is_of_its_run),
         TEST(a_worker_before_0_13_is_refused),
         TEST(outboxes_need_a_grown_cluster),
+        TEST(only_a_worker_that_probes_ports_pings),
         TEST(a_keepalive_does_not_cancel_an_attach),
         TEST(who_has_left_is_forgotten),
         cmocka_unit_test_setup_teardown(an_attach_outlasts_the_leader,
