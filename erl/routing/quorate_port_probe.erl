@@ -4,11 +4,11 @@
 %%
 %% The application would see a new connection, and so would `global': it joins the meshes of both
 %% nodes, and if it can't complete the result, it cuts sound links. So a node that isn't connected
-%% only gets a socket that closes before the first byte, which it doesn't log, even with TLS.
+%% only gets a socket that closes before the first byte, which it doesn't log.
 %% That proves nothing about cookies and certificates.
 -module(quorate_port_probe).
 
--export([silent/2, family/0]).
+-export([silent/2, family/0, expect/0, filter_log/2]).
 
 %% @doc Returns the nodes that neither answer over their connection, nor have an open port.
 -spec silent([node()], Ms :: pos_integer()) -> [node()].
@@ -29,7 +29,29 @@ family() ->
         _ -> inet
     end.
 
+%% @doc Prepares this node for the probes of others. At the level `info', OTP 29 reports the start
+%% of two processes for each socket that a distribution over TLS accepts.
+-spec expect() -> ok.
+expect() ->
+    case quorate_dist_tls:is_on() of
+        true -> _ = logger:add_primary_filter(?MODULE, {fun ?MODULE:filter_log/2, none}), ok;
+        false -> ok
+    end.
+
+%% @doc Runs in the process that logs. The application's own TLS connections have other ancestors.
+-spec filter_log(logger:log_event(), none) -> stop | ignore.
+filter_log(#{msg := {report, #{label := {supervisor, progress}}}}, _) ->
+    case get('$ancestors') of
+        [_ | _] = Ancestors -> verdict(lists:member(ssl_dist_sup, Ancestors));
+        _ -> ignore
+    end;
+filter_log(_, _) ->
+    ignore.
+
 %% Internals
+
+verdict(true) -> stop;
+verdict(false) -> ignore.
 
 has_answered(Task, Until) ->
     try quorate_remote:await(Task, quorate_deadline:left(Until)) =:= ok

@@ -31,7 +31,9 @@ renewed(_) -> ok.
 silent() -> persistent_term:get(?MODULE, []).
 
 -spec init([]) -> {ok, failures()}.
-init([]) -> {ok, publish(#{})}.
+init([]) ->
+    ok = quorate_port_probe:expect(),
+    {ok, publish(#{})}.
 
 -spec handle_call(term(), gen_server:from(), failures()) -> {reply, {error, unknown}, failures()}.
 handle_call(_, _, Failures) -> {reply, {error, unknown}, Failures}.

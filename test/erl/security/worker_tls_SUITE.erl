@@ -16,7 +16,8 @@ all() ->
      a_node_exits_after_it_gave_up_a_full_link, {group, otp27}, {group, otp29}].
 
 groups() ->
-    [{Release, [], [workers_reload_and_revoke]} || Release <- [otp27, otp29]].
+    [{Release, [], [workers_reload_and_revoke, probes_are_not_logged]}
+     || Release <- [otp27, otp29]].
 
 init_per_suite(Config) ->
     [{context, quorate_ct:start(worker_tls)} | Config].
@@ -208,6 +209,27 @@ workers_reload_and_revoke(Config) ->
                                                   atom_to_list(NameB)]),
     ok = ct_tls:see(Context, Options, dir(Context, NameB)),
     true = await(renewed, fun() -> call(B, net_adm, ping, [maps:get(node, A)]) =:= pong end).
+
+probes_are_not_logged(Config) ->
+    #{root := Root} = Options = ?config(options, Config),
+    Plain = (?config(context, Config))#{host => "localhost"},
+    Context = Plain#{pki => ct_tls:authority(Plain, filename:basename(Root) ++ "-probe-pki")},
+    [A, #{node := NameB} = B] = Nodes = [quorate_ct:node(Context, N, Options) || N <- ["x", "y"]],
+    [ok = compile_there(Node, Module)
+     || Node <- Nodes, Module <- [quorate_worker_pings, quorate_port_probe, quorate_dist_tls,
+                                  quorate_remote, quorate_deadline]],
+    {ok, _} = call(B, gen_server, start, [quorate_worker_pings, [], []]),
+    File = filename:join(dir(Context, NameB), "probes.log"),
+    ok = call(B, logger, add_handler, [probes, logger_std_h, #{config => #{file => File}}]),
+    ok = call(B, logger, set_primary_config, [level, info]),
+    Silent = fun() -> call(A, quorate_port_probe, silent, [[NameB, absent@localhost], 30000]) end,
+    [?assertEqual([absent@localhost], Silent()) || _ <- lists:seq(1, 5)],
+    ?assertEqual([], call(B, erlang, nodes, [connected])),
+    pong = call(A, net_adm, ping, [NameB]), % accepted after the probes
+    ?assertEqual([absent@localhost], Silent()),
+    ok = call(B, logger_std_h, filesync, [probes]),
+    {ok, Log} = call(B, file, read_file, [File]),
+    ?assertEqual(nomatch, re:run(Log, "tls|TLS|ssl"), Log).
 
 compile_there(Node, Module) ->
     {ok, {_, [{abstract_code, {_, Forms}}]}} = beam_lib:chunks(code:which(Module), [abstract_code]),
