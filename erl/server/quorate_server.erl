@@ -160,6 +160,7 @@
                                    same | {ok, term()} | {ok, term(), [action()]} | delete).
 -type update_options() :: quorate:opts(#{dry_run => boolean(), concurrency => 1..1024,
                                          'after' => key() | undefined, timeout => timeout(),
+                                         prefix => binary() | string(),
                                          max_failures => pos_integer() | infinity,
                                          progress => fun((update_report()) -> term())}).
 -type update_report() :: #{same := non_neg_integer(), changed := non_neg_integer(),
@@ -279,8 +280,9 @@ delete(Server, Options) ->
 keys(Module) -> keys(Module, #{}).
 
 %% @doc Lists the keys that have a saved state, sorted as binaries, without waking any server:
-%% all of them, or at most `limit', only those after the key `after'.
--spec keys(module(), #{limit => pos_integer(), 'after' => key()} | [{atom(), term()}]) ->
+%% all of them, or at most `limit', only those after the key `after', and with the `prefix'.
+-spec keys(module(), quorate:opts(#{limit => pos_integer(), 'after' => key(),
+                                    prefix => binary() | string()})) ->
           {ok, [binary()]} | {error, reason()}.
 keys(Module, Options) -> only_outside(keys, fun() -> quorate_server_keys:list(Module, Options) end).
 
@@ -336,8 +338,9 @@ peek(Server, Options) -> only_outside(peek, fun() -> quorate_server_view:peek(Se
 stream(Module) -> stream(Module, #{}).
 
 %% @doc Returns an iterator for {@link next/1} over the keys that have a saved state, sorted as
-%% binaries, and beginning after the key `after'. It needs no cleanup.
--spec stream(module(), quorate:opts(#{'after' => key()})) -> {ok, stream()} | {error, reason()}.
+%% binaries. `after' and `prefix' are as for {@link keys/2}. It needs no cleanup.
+-spec stream(module(), quorate:opts(#{'after' => key(), prefix => binary() | string()})) ->
+          {ok, stream()} | {error, reason()}.
 stream(Module, Options) ->
     only_outside(stream, fun() -> quorate_server_stream:new(Module, Options) end).
 

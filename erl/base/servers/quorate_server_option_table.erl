@@ -168,6 +168,7 @@ rows(other) ->
      %% Of keys/2, stream/2 and revert/3, whose documentation has them.
      {limit, #{type => positive}},
      {'after', #{type => custom, expected => "a key, or for jobs the :next of a result"}},
+     {prefix, #{type => custom, expected => "the beginning of keys, as a non-empty string"}},
      %% Of held_work/2, release_work/2 and discard_work/2.
      {kind, #{type => custom, expected => ":job, :message or :projection"}},
      %% Of jobs/2 and the actions on jobs.

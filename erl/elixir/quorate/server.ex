@@ -334,8 +334,9 @@ defmodule Quorate.Server do
   @doc """
   Lists the keys that have a saved state, as sorted strings, without waking any server.
 
-  Options: at most `:limit` keys, only those after the key `:after`. The cost of such a page doesn't
-  depend on the number of keys. For job limits, see `limit/1`.
+  Options: at most `:limit` keys, only those after the key `:after`, and only those that begin with
+  `:prefix`, such as `"acme/"`. The cost of such a page doesn't depend on the number of keys. For
+  job limits, see `limit/1`.
   """
   @spec keys(module(), keyword()) :: {:ok, [String.t()]} | {:error, reason()}
   def keys(module, options \\ []),
@@ -470,7 +471,7 @@ defmodule Quorate.Server do
   @doc """
   Returns a lazy stream of `{key, view}`, read as by `peek/2`, in the order of `keys/2`.
 
-  It begins after the key `:after`, and raises a `Quorate.Error` for a key that can't be read.
+  It takes `:after` and `:prefix`, and raises a `Quorate.Error` for a key that can't be read.
   For a module with `:isolation` the result is `{:error, :isolated}`. To stream a job's events
   instead, see `:streams` in `Quorate.LiveView.follow/4`.
   """
@@ -528,6 +529,7 @@ defmodule Quorate.Server do
     * `:concurrency` - how many keys are handled at a time, up to 1,024. Lower it to spare a busy
       cluster, or if states are large: the calling node holds this many states. The default is 32.
     * `:after` - begins after this key. Keys are sorted as strings.
+    * `:prefix` - handles only the keys that begin with this string.
     * `:timeout` - how long your code may take for one state. A server handles no calls while the
       function runs on its state. The default is 5,000.
     * `:max_failures` - the update stops once this many keys have failed, or never with `:infinity`.

@@ -7,7 +7,7 @@
 %% read to see whether it has a state by now.
 -module(quorate_server_keys).
 
--export([list/2, range/3]).
+-export([list/2, range/3, key_prefix/1]).
 
 -define(PAGE, 1000).
 -define(ASK_MS, 3000).
@@ -16,9 +16,8 @@
 -spec list(term(), term()) -> {ok, [binary()]} | {error, quorate_server:reason()}.
 list(Module, Options) ->
     case range(Module, Options, #{limit => ?NO_LIMIT}) of
-        {ok, Prefix, #{'after' := After, limit := Limit}} when is_integer(Limit), Limit > 0 ->
-            Range = #{prefix => Prefix, 'after' => After, limit => min(Limit, ?PAGE),
-                      consistency => linearizable},
+        {ok, Prefix, #{limit := Limit} = Checked} when is_integer(Limit), Limit > 0 ->
+            Range = Checked#{limit := min(Limit, ?PAGE), consistency => linearizable},
             Pages = quorate_pagination:new(fun quorate:sandboxes/1, id, Range),
             try {ok, keys(byte_size(Prefix), Limit, Pages)}
             catch throw:{error, Reason} -> {error, Reason}
@@ -28,21 +27,31 @@ list(Module, Options) ->
     end.
 
 %% @doc Checks the arguments of a listing. Returns the prefix of the module's ids, and the options,
-%% in which `after' has become an id.
+%% in which `after' and `prefix' are those of ids.
 -spec range(term(), term(), Defaults :: map()) -> {ok, binary(), map()} | {error, {badarg, term()}}.
 range(Module, Given, Defaults) when is_atom(Module) ->
     case {quorate_server_options:prefix(Module, quorate_server_table:scope()),
-          quorate_server_options:with_defaults(Given, Defaults#{'after' => nil})} of
-        {{ok, Prefix}, {ok, #{'after' := After} = Options}} ->
-            case after_key(After) of
-                {ok, Key} -> {ok, Prefix, Options#{'after' := <<Prefix/binary, Key/binary>>}};
-                error -> {error, {badarg, key}}
+          quorate_server_options:with_defaults(Given, Defaults#{'after' => nil, prefix => all})} of
+        {{ok, Prefix}, {ok, #{'after' := After, prefix := OfKeys} = Options}} ->
+            case {after_key(After), key_prefix(OfKeys)} of
+                {{ok, Key}, {ok, Start}} ->
+                    {ok, Prefix, Options#{'after' := <<Prefix/binary, Key/binary>>,
+                                          prefix := <<Prefix/binary, Start/binary>>}};
+                {error, _} -> {error, {badarg, key}};
+                {_, error} -> {error, {badarg, prefix}}
             end;
         {{ok, _}, Error} -> Error;
         {Error, _} -> Error
     end;
 range(_, _, _) ->
     {error, {badarg, module}}.
+
+%% @doc Checks the option `prefix'. It refuses `nil' and the empty string, so that a missing tenant
+%% never selects all keys.
+-spec key_prefix(term()) -> {ok, binary()} | error.
+key_prefix(all) -> {ok, <<>>};
+key_prefix(Number) when is_integer(Number) -> error;
+key_prefix(Text) -> quorate_server_options:key(Text).
 
 %% Internals
 

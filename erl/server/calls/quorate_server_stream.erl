@@ -32,10 +32,10 @@
 -spec new(term(), term()) -> {ok, stream()} | {error, quorate_server:reason()}.
 new(Module, Options) ->
     case quorate_server_keys:range(Module, Options, #{}) of
-        {ok, Prefix, #{'after' := After}} ->
+        {ok, Prefix, #{'after' := After, prefix := Listed}} ->
             case quorate_server_view:vsn(Module) of
                 {ok, Vsn} ->
-                    Range = #{prefix => Prefix, limit => ?PAGE},
+                    Range = #{prefix => Listed, limit => ?PAGE},
                     {ok, #stream{module = Module, vsn = Vsn, prefix = Prefix,
                                  pages = quorate_server_pages:new(Range, After, id),
                                  scope = quorate_server_table:scope()}};

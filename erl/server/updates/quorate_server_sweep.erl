@@ -14,7 +14,7 @@
 -export_type([options/0, outcome/0]).
 
 %% `name' is for the log. `check' runs about once a second, and its error stops the sweep.
--type options() :: #{name := atom(), 'after' := binary() | undefined,
+-type options() :: #{name := atom(), 'after' := binary() | undefined, prefix := binary(),
                      concurrency := pos_integer(), max_failures := pos_integer() | infinity,
                      progress := fun((map()) -> term()),
                      check := fun(() -> ok | {error, term()}), atom() => term()}.
@@ -45,14 +45,14 @@
 %% `samples'. The module's options must be valid.
 -spec run(module(), visit(), Counts :: map(), options()) ->
           {ok, map()} | {error, {stopped, Why :: term(), map()}}.
-run(Module, Visit, Counts, #{'after' := After} = Options) ->
+run(Module, Visit, Counts, #{'after' := After, prefix := OfKeys} = Options) ->
     Scope = quorate_server_table:scope(),
     {ok, Prefix} = quorate_server_options:prefix(Module, Scope),
     First = case After of
                 undefined -> Prefix;
                 _ -> <<Prefix/binary, After/binary>>
             end,
-    Range = #{prefix => Prefix, limit => ?PAGE},
+    Range = #{prefix => <<Prefix/binary, OfKeys/binary>>, limit => ?PAGE},
     rounds(quorate_server_pages:new(Range, First, [id, status, epoch]),
            #sweep{module = Module, scope = Scope, prefix = Prefix, visit = Visit, options = Options,
                   report = Counts#{failed => [], failed_count => 0, samples => [], last => After},

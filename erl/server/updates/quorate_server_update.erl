@@ -55,7 +55,7 @@ is_callable(Function) ->
 prepare(Name, Module, Given) when is_atom(Module) ->
     Implied = maps:with([dry_run, concurrency, timeout, max_failures],
                         quorate_server_option_table:column(other, implied)),
-    Defaults = Implied#{'after' => undefined, progress => fun(_) -> ok end},
+    Defaults = Implied#{'after' => undefined, prefix => all, progress => fun(_) -> ok end},
     case {quorate_server_options:with_defaults(Given, Defaults), quorate_server_view:vsn(Module)} of
         {{ok, Options}, {ok, Vsn}} ->
             options(maps:to_list(Options), #{name => Name, vsn => Vsn, check => fun() -> ok end});
@@ -75,6 +75,7 @@ options([{Key, Given} | Rest], Options) ->
 
 option('after', None) when None =:= nil; None =:= undefined -> {ok, undefined};
 option('after', Key) -> quorate_server_options:key(Key);
+option(prefix, Text) -> quorate_server_keys:key_prefix(Text);
 option(progress, Fun) when not is_function(Fun, 1) -> error;
 option(Key, Value) ->
     #{type := Type} = quorate_server_option_table:find(other, Key),

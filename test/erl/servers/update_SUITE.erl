@@ -22,7 +22,7 @@ groups() ->
              no_key_is_created, failing_functions, a_function_hangs_in_the_server,
              an_unknown_outcome_is_reported, many_failures_hold_no_states,
              a_stopped_run_continues, concurrency_is_bounded, versions_and_upgrade,
-             an_upgrade_breaks_no_state, wrong_arguments],
+             an_upgrade_breaks_no_state, one_tenant, wrong_arguments],
     [{local, [], Cases}, {member, [], Cases},
      {cluster, [], [evicted_servers, nodes_with_different_code]}].
 
@@ -94,6 +94,29 @@ a_change_is_an_ordinary_write(Config) -> on_node(Config, fun() ->
     {ok, Versions} = quorate_server:history(server(1)),
     ?assertMatch({ok, [bad], _}, quorate_server:state_at(server(1), lists:last(Versions))),
     quorate_server:unsubscribe(server(1))
+end).
+
+one_tenant(Config) -> on_node(Config, fun() ->
+    Own = [<<"b/">>, <<"b/1">>, <<"b/2">>],
+    Others = [<<"a/1">>, <<"b">>, <<"b0">>, <<"c/1">>],
+    _ = [{ok, 1} = call(Key, {add, bad}) || Key <- Own ++ Others],
+    sleep(<<"b/1">>),
+    Keys = fun(Options) -> quorate_server:keys(ct_server, Options#{prefix => "b/"}) end,
+    ?assertEqual({ok, Own}, Keys(#{})),
+    ?assertEqual({ok, Own}, Keys(#{'after' => <<"a">>})),
+    ?assertEqual({ok, [<<"b/1">>]}, Keys(#{'after' => <<"b/">>, limit => 1})),
+    ?assertEqual({ok, []}, Keys(#{'after' => <<"c">>})),
+    {ok, Stream} = quorate_server:stream(ct_server, #{prefix => <<"b/">>, 'after' => <<"b/1">>}),
+    {<<"b/2">>, {ok, [bad]}, Rest} = quorate_server:next(Stream),
+    ?assertEqual(done, quorate_server:next(Rest)),
+    Delete = fun(_, _) -> delete end,
+    _ = [?assertEqual([{error, {badarg, prefix}}],
+                      lists:usort([quorate_server:keys(ct_server, #{prefix => Wrong}),
+                                   quorate_server:stream(ct_server, #{prefix => Wrong}),
+                                   update(Delete, #{prefix => Wrong})]))
+         || Wrong <- [nil, undefined, <<>>, "", 4]],
+    ?assertEqual(report(0, 3), update(Delete, #{prefix => <<"b/">>})),
+    ?assertEqual({ok, Others}, quorate_server:keys(ct_server))
 end).
 
 %% Runs `Action' once, after the caller has read the state and before it asks the server.
