@@ -46,7 +46,7 @@
          reproject/1, await_work/2, reset_request_horizon/1]).
 -export([jobs/1, jobs/2, retry_jobs/1, retry_jobs/2, fail_jobs/1, fail_jobs/2, discard_jobs/1,
          discard_jobs/2]).
--export([step/2, step/3, is_stopping/0, snooze/1, limit/1, set_limit/2, reset_limit/1]).
+-export([state/0, step/2, step/3, is_stopping/0, snooze/1, limit/1, set_limit/2, reset_limit/1]).
 -export([timeline/1, timeline/2, ended_steps/0]).
 -export([pause_limit/1, resume_limit/1]).
 -export([await/1, await/2, sleep/2, job_info/1, ended_job/0, idempotency_key/2]).
@@ -465,6 +465,11 @@ timers(Server) -> with_id(Server, fun quorate:timers/1).
 %% `attempt' only after a failure.
 -spec job() -> job() | undefined.
 job() -> quorate_server_in_job:job().
+
+%% @doc In a job and the processes that it has spawned: returns the current state of its server,
+%% once that is saved. A repeated run may get a later state. Elsewhere it raises `not_in_job'.
+-spec state() -> State :: term().
+state() -> quorate_server_in_job:state().
 
 %% @doc In a job and the processes that it has spawned: calls the function, and saves its result
 %% under this name. Later runs of the job get that result without the call. The function may take

@@ -715,6 +715,16 @@ defmodule Quorate.Server do
   def job, do: with(:undefined <- :quorate_server.job(), do: nil)
 
   @doc """
+  In a job and its tasks: returns the current state of its server, once that is saved. Unlike a copy
+  in the job's arguments, it costs no write.
+
+  The server keeps handling calls, so a repeated run may get a later state. Where that matters, put
+  the turn's number in the arguments, or read the state in a `step/2`.
+  """
+  @spec state() :: state()
+  defdelegate state(), to: :quorate_server
+
+  @doc """
   In a job and its tasks: calls the function, and saves its result under this name. Later runs of
   the job get that result without the call. The function may take the step's idempotency key. See
   [Long jobs](long-jobs.md).

@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc What runs in the processes of a job: the call of its function, and `job/0', `step/3',
-%% `snooze/1' and `is_stopping/0'. quorate_server_steps is the server's side of a step.
+%% @doc What runs in the processes of a job: the call of its function, and `job/0', `state/0',
+%% `step/3', `snooze/1' and `is_stopping/0'. quorate_server_steps is the server's side of a step.
 %%
 %% Stored errors of steps name this module, which explains them.
 -module(quorate_server_in_job).
@@ -9,7 +9,7 @@
 -include("../quorate_server.hrl").
 -include("quorate_server_run.hrl").
 
--export([attempt/2, is_own/0, job/0, is_stopping/0, snooze/1, step/3]).
+-export([attempt/2, is_own/0, job/0, state/0, is_stopping/0, snooze/1, step/3]).
 -export([in_ecto_step/1, idempotency_key/2, ask/2, format_error/2]).
 
 %% How often the write of a step is tried. A refusal may be due to another change in the same batch,
@@ -40,6 +40,21 @@ job() ->
     case quorate_server_run:find() of
         #run{about = About} -> About;
         undefined -> undefined
+    end.
+
+%% @doc See {@link quorate_server:state/0}.
+-spec state() -> term().
+state() ->
+    case quorate_server_run:find() of
+        #run{job = {_, _}, id = Id} = Run ->
+            ok = quorate_explore_hooks:pass(Id, reads_state),
+            case after_write(state, Run, ?SAVES_MAX) of
+                {ok, State} -> State;
+                {error, run_ended} -> fail(not_in_job);
+                {error, Why} -> fail({no_state, Why})
+            end;
+        _ ->
+            fail(not_in_job)
     end.
 
 %% @doc See {@link quorate_server:is_stopping/0}.
@@ -102,7 +117,7 @@ ask(Request, #run{id = Id, server = Server, task = Task}) ->
         {Ref, Answer} ->
             true = demonitor(Ref, [flush]),
             ok = case Answer of
-                     {ok, new} -> ok; % a gate follows
+                     {ok, new} when Request =/= state -> ok; % a gate follows
                      _ -> quorate_explore_hooks:take_turn(Id)
                  end,
             Answer;
@@ -164,8 +179,8 @@ execute(Name, Key, Fun, SavesError, #run{about = #{id := Id}, server = Server} =
             quorate_explore_hooks:step(Run#run.id, Name, fun() -> measure(Name, Call, Run) end),
         erlang:external_size(Term) =< quorate_server_outbox:size_max()
             orelse fail({step_too_large, Name}),
-        case save({save, Key, {Kind, quorate_untrusted:encode(Term), HasEvents}}, Run,
-                  ?SAVES_MAX) of
+        case after_write({save, Key, {Kind, quorate_untrusted:encode(Term), HasEvents}}, Run,
+                         ?SAVES_MAX) of
             {ok, ok} -> Outcome;
             {error, Why} -> fail(reason(Why, Name))
         end
@@ -200,9 +215,9 @@ measure(Name, Call, #run{about = #{id := Id, key := Key, run := Number}} = Run) 
             quorate_server_run:in_step(Run, Call)
     end.
 
-save(Request, Run, Left) ->
+after_write(Request, Run, Left) ->
     case ask(Request, Run) of
-        {error, {not_saved, _}} when Left > 1 -> save(Request, Run, Left - 1);
+        {error, {not_saved, _}} when Left > 1 -> after_write(Request, Run, Left - 1);
         Answer -> Answer
     end.
 
@@ -214,8 +229,10 @@ reason(Why, Name) -> {Why, Name}.
 fail(Reason) -> erlang:error(Reason, none, [{error_info, #{module => ?MODULE}}]).
 
 explain(not_in_job) ->
-    "step/2 works only in a job and in its tasks, and only until that run of the job ends; in a "
-    "test, have the server start the job";
+    "step/2, like state/0, works only in a job and in its tasks, and only until that run of the "
+    "job ends; in a test, have the server start the job";
+explain({no_state, _}) ->
+    "the server can't load or save its state, and has logged why";
 explain({badarg, step_name}) ->
     "the name of a step can be up to 1 KiB; use an id or a number in it, not the input";
 explain({badarg, step_function}) ->

@@ -208,6 +208,7 @@ does(_, {finish, _, _}) -> "passes its result to the server";
 does(_, {receipt, To}) -> ["learns that ", server(To), " has handled its message"];
 does(_, {advance, Ms}) -> ["advances the clock by ", duration(Ms)];
 does(_, {ran, Callback, _}) -> ["has run ", atom_to_list(Callback)];
+does(_, reads_state) -> "reads the state of its server";
 does(_, saved) -> "has saved its state";
 does(_, due) -> "handles what is due";
 does(_, times_out) -> "exceeds its timeout";

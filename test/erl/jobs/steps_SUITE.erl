@@ -16,7 +16,8 @@ suite() -> [{timetrap, {seconds, 120}}].
 all() -> [{group, local}, {group, member}].
 
 groups() ->
-    [{local, [], [a_saved_step_is_not_repeated, idempotency_keys, progress_resets_the_attempts,
+    [{local, [], [a_job_reads_the_saved_state, large_arguments_are_logged,
+                  a_saved_step_is_not_repeated, idempotency_keys, progress_resets_the_attempts,
                   processes_of_a_job, a_run_takes_its_tasks_with_it, a_success_keeps_its_tasks,
                   an_ended_run_saves_nothing, repeated_names, bad_input,
                   a_full_outbox, small_results_in_a_full_outbox, a_refused_write,
@@ -66,6 +67,36 @@ a_saved_step_is_not_repeated(Config) -> on(Config, fun() ->
     ?assertEqual(four, step(Other, a, four)),
     finish(Other, fun() -> done end),
     await(items, 1, [{j, {ok, done}}])
+end).
+
+a_job_reads_the_saved_state(Config) -> on(Config, fun() ->
+    ok = ct_server:configure(#{save => fun([unsavable]) -> error(refused); (Items) -> Items end}),
+    Put = fun(New, Actions) -> ct_server:run(1, fun(_, _) -> {reply, ok, New, Actions} end) end,
+    {ok, ok} = Put([first], [job(j, [])]),
+    {Run, _} = next(j),
+    Read = fun() -> do(Run, fun quorate_server:state/0) end,
+    ?assertEqual([first], Read()),
+    {ok, ok} = Put([second], []),
+    ?assertEqual([second], Read()),
+    %% The request joins a batch whose write is refused.
+    Scope = quorate_server_table:scope(),
+    Lose = fun() -> ok = quorate_server_table:adopt_scope(Scope), Put([unsavable], []) end,
+    Server = ct_server:pid(1),
+    ok = sys:suspend(Server),
+    Calls = ct_server:send_calls(Server, [Lose, Read]),
+    ok = sys:resume(Server),
+    ?assertMatch([{error, {not_saved, _}}, [second]], ct_server:results(Calls)),
+    ?assertError(not_in_job, quorate_server:state())
+end).
+
+large_arguments_are_logged(Config) -> on(Config, fun() ->
+    Start = fun(Size) -> act(1, [], [{job, Size, {erlang, byte_size, [<<0:Size/unit:8>>]}}]) end,
+    Warnings = fun(Sizes) ->
+        [Text || [<<_/binary>> = Text] <- logged("quorate: ", fun() -> lists:map(Start, Sizes) end),
+                 string:find(Text, "call state/0") =/= nomatch]
+    end,
+    ?assertEqual([], Warnings([60000])),
+    ?assertMatch([_], Warnings([70000, 80000]))
 end).
 
 idempotency_keys(Config) -> on(Config, fun() ->
