@@ -156,7 +156,7 @@ describe(App, #{schema := Schema}) ->
         end,
     {iolist_to_binary([block(atom_to_binary(App)), block(Vsn), Digest, <<Schema:32>>,
                        block(Listed)]),
-     maps:from_list(Servers)}.
+     maps:from_list([{Name, Reads} || {Name, Reads, _} <- Servers])}.
 
 block(Bytes) -> [<<(byte_size(Bytes)):32>>, Bytes].
 
@@ -180,8 +180,10 @@ modules(App) ->
 -spec incomplete(string(), [term()]) -> no_return().
 incomplete(Format, Args) -> throw({incomplete, io_lib:format(Format, Args)}).
 
-%% A server that isn't listed counts as version 1.
-listed(All) ->
+%% The members get the `vsn' that each server writes, since only that decides whether a rollback
+%% can keep the writes. A server that isn't listed counts as version 1.
+listed(Servers) ->
+    All = [{Name, Writes} || {Name, _, Writes} <- Servers],
     Listed = case length(All) > ?SERVERS_MAX of
                  true -> [Server || {_, Vsn} = Server <- All, Vsn =/= 1];
                  false -> All
@@ -213,8 +215,9 @@ server(Module) ->
                    Atom when is_atom(Atom) -> atom_to_binary(Atom);
                    Text -> unicode:characters_to_binary(Text)
                end,
-        {erlang:crc32(string:replace(Name, <<"Elixir.">>, <<>>)),
-         min(?NUMBER_MAX, maps:get(vsn, Options, 1))}
+        Vsn = min(?NUMBER_MAX, maps:get(vsn, Options, 1)),
+        {erlang:crc32(string:replace(Name, <<"Elixir.">>, <<>>)), Vsn,
+         min(Vsn, maps:get(save_as, Options, Vsn))}
     catch
         _:Reason -> incomplete("~ts:options/0 has failed: ~0tP",
                                [Module, quorate_redact:term(Reason), 20])

@@ -74,6 +74,7 @@
 -type key() :: binary() | string() | integer().
 %% `42' and `<<"42">>' are the same key. Callbacks and {@link keys/1} get a binary.
 -type options() :: #{name => atom() | binary() | string(), vsn => non_neg_integer(),
+                     save_as => non_neg_integer(),
                      sleep_after => pos_integer() | infinity, max_queue => pos_integer(),
                      keep_request_ids => pos_integer(), max_request_ids => pos_integer(),
                      max_long_request_ids => pos_integer(),
@@ -233,8 +234,9 @@
                              State) -> result(State).
 -callback save(State :: term()) -> Saved :: term().
 -callback load(Vsn :: non_neg_integer(), Saved :: term()) -> State :: term().
+-callback dump(SaveAs :: non_neg_integer(), State :: term()) -> Saved :: term().
 
--optional_callbacks([view/1]).
+-optional_callbacks([view/1, dump/2]).
 -optional_callbacks([options/0, resume/2, handle_cast/2, handle_info/2, handle_async/3,
                      handle_timer/3, save/1, load/2]).
 -optional_callbacks([handle_undelivered/4]).
@@ -375,8 +377,8 @@ versions(Module) -> only_outside(versions, fun() -> quorate_server_update:versio
 -spec upgrade(module()) -> {ok, update_report()} | {error, update_error()}.
 upgrade(Module) -> upgrade(Module, #{}).
 
-%% @doc Saves each state of an older `vsn' under the current `vsn'. Options and results are those of
-%% {@link update_all/3}. Histories and backups keep their old states.
+%% @doc Saves each state of an older `vsn' under the current `vsn', or under `save_as'. Options
+%% and results are those of {@link update_all/3}. Histories and backups keep their old states.
 -spec upgrade(module(), update_options()) -> {ok, update_report()} | {error, update_error()}.
 upgrade(Module, Options) ->
     only_outside(upgrade, fun() -> quorate_server_update:upgrade(Module, Options) end).

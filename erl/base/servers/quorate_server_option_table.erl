@@ -22,6 +22,10 @@
 rows(server) ->
     [{vsn, #{type => {integer, 0, infinity}, default => 1, expected => "an integer of 0 or more",
          meaning => "the [version of the state](changing-servers.md#a-new-shape-of-the-state)"}},
+     {save_as, #{type => {integer, 0, infinity},
+         expected => "a number below :vsn, in a module with dump/2 and load/2",
+         meaning => "an older `vsn` under which states are saved, so that a deployment [can be "
+             "undone](changing-servers.md#a-new-shape-of-the-state)"}},
      {sleep_after, #{type => custom, for => sandbox, default => 300000,
          expected => "at least 100 milliseconds, or :infinity",
          meaning => "how long a server is idle before it sleeps, or `:infinity`"}},

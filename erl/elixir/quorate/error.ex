@@ -85,6 +85,7 @@ defmodule Quorate.Error do
   defp status(:not_found), do: 404
   defp status({:not_saved, {:job_exists, _}}), do: 409
   defp status({:not_saved, {:limit, _}}), do: 500
+  defp status({:not_saved, :lossy_dump}), do: 500
   defp status({:not_saved, {:exception, _, _, _}}), do: 500
   # A callback has called another server.
   defp status({:exception, :error, %{__struct__: __MODULE__, plug_status: 503}, _}), do: 503
@@ -119,11 +120,16 @@ defmodule Quorate.Error do
     do: "the new state can't be saved, since it exceeds the #{limit} limit"
 
   defp explain({:not_saved, {:exception, _, _, _} = exception}),
-    do: "the new state can't be saved; in save/1 #{explain(exception)}"
+    do: "the new state can't be saved; in save/1 or dump/2 #{explain(exception)}"
 
   defp explain({:not_saved, {:job_exists, name}}) do
     "the job #{inspect(name)} is unfinished; give the new one another name, or if_exists: " <>
       ":replace to cancel it. If it has failed, call retry_jobs/2, fail_jobs/2 or discard_jobs/2"
+  end
+
+  defp explain({:not_saved, :lossy_dump}) do
+    "the new state can't be saved under :save_as, because load/2 doesn't restore it from the " <>
+      "result of dump/2; the server's log says where they differ"
   end
 
   defp explain({:not_saved, :code_changed}),

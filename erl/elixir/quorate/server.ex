@@ -191,6 +191,9 @@ defmodule Quorate.Server do
     handle_continue: "Use resume/2, or return the action {:async, name, fun}."
   }
 
+  # A module gets the behaviour of these callbacks only if it marks them with @impl.
+  @marked %{{:view, 1} => Quorate.View, {:dump, 2} => Quorate.Server.Optional}
+
   @generated [call: 2, call: 3, call!: 2, call!: 3, cast: 2, cast: 3] ++
                [delete: 1, delete: 2, keys: 0, keys: 1, options: 0]
   # Many modules have these names already, also as macros, or from another `use`. So they are only
@@ -261,12 +264,17 @@ defmodule Quorate.Server do
     IO.warn("Quorate.Server never calls #{name}/2. #{@unused[name]}", Macro.Env.stacktrace(env))
   end
 
-  def __on_definition__(%{module: module}, :def, :view, [_], _guards, _body) do
-    if Module.get_attribute(module, :impl) in [true, __MODULE__, Quorate.View] and
-         not Enum.any?(Module.get_attribute(module, :behaviour), &has_view?/1) do
-      Module.put_attribute(module, :behaviour, Quorate.View)
+  def __on_definition__(%{module: module}, :def, name, arguments, _guards, _body)
+      when is_map_key(@marked, {name, length(arguments)}) do
+    callback = {name, length(arguments)}
+    own = @marked[callback]
+    behaviours = Module.get_attribute(module, :behaviour)
+
+    if Module.get_attribute(module, :impl) in [true, __MODULE__, own] and
+         not Enum.any?(behaviours -- [own], &has_callback?(&1, callback)) do
+      unless own in behaviours, do: Module.put_attribute(module, :behaviour, own)
       Module.delete_attribute(module, :impl)
-      Module.put_attribute(module, :impl, Quorate.View)
+      Module.put_attribute(module, :impl, own)
     end
 
     :ok
@@ -599,8 +607,9 @@ defmodule Quorate.Server do
   def versions(module), do: module |> :quorate_server.versions() |> checked({module, nil})
 
   @doc """
-  Saves each state of an older `:vsn` under the current `:vsn`. Options and results are those of
-  `update_all/3`. Histories and backups keep their old states, which still need `c:load/2`.
+  Saves each state of an older `:vsn` under the current `:vsn`, or under `:save_as`. Options and
+  results are those of `update_all/3`. Histories and backups keep their old states, which still need
+  `c:load/2`.
 
   It wakes only the servers with old states.
   """
@@ -1257,10 +1266,10 @@ defmodule Quorate.Server do
   @spec request_id() :: String.t()
   defdelegate request_id(), to: :quorate_server
 
-  defp has_view?(behaviour) do
+  defp has_callback?(behaviour, callback) do
     match?({:module, _}, Code.ensure_compiled(behaviour)) and
       function_exported?(behaviour, :behaviour_info, 1) and
-      {:view, 1} in behaviour.behaviour_info(:callbacks)
+      callback in behaviour.behaviour_info(:callbacks)
   end
 
   # Any other value may differ at run time.

@@ -143,7 +143,7 @@ read_state(Module, Digest, #{vsn := Vsn} = Options, Server) ->
     #server{arguments = #{key := Key}, data = #data{store = Before}} = Server,
     case quorate_server_value:load(Module, Key, Vsn, renames(Module, Server), Before) of
         {ok, State, Store} ->
-            Code = quorate_server_reload:new(Module, Digest, Vsn, State),
+            Code = quorate_server_reload:new(Module, Digest, Options, State),
             {ok, {Module, Code, Options, State, Store}};
         {error, Reason} ->
             {error, Reason}

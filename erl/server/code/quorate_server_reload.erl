@@ -11,7 +11,7 @@
 
 -include("../quorate_server_process.hrl").
 
--export([digest/1, new/4, is_current/1, is_same_vsn/1, add_structs/2, check_structs/2, save/2]).
+-export([digest/1, new/4, is_current/1, is_same_vsn/1, add_structs/2, check_structs/2, save/3]).
 
 -export_type([code/0, digest/0]).
 
@@ -21,6 +21,7 @@
 -record(code, {module :: module(),
                digest :: digest(),
                vsn :: non_neg_integer(),
+               save_as :: non_neg_integer() | none,
                has_save :: boolean(),
                structs = [] :: [{module(), digest() | outdated}]}).
 
@@ -37,10 +38,11 @@ digest(Module) ->
     end.
 
 %% @doc Describes the code that has loaded a state.
--spec new(module(), digest(), non_neg_integer(), State :: term()) -> code().
-new(Module, Digest, Vsn, State) ->
+-spec new(module(), digest(), quorate_server_options:options(), State :: term()) -> code().
+new(Module, Digest, #{vsn := Vsn} = Options, State) ->
     add(quorate_server_structs:modules(State, infinity),
         #code{module = Module, digest = Digest, vsn = Vsn,
+              save_as = maps:get(save_as, Options, none),
               has_save = erlang:function_exported(Module, save, 1)}).
 
 -spec is_current(code()) -> boolean().
@@ -49,12 +51,12 @@ is_current(#code{module = Module, digest = Digest, structs = []}) ->
 is_current(#code{module = Module, digest = Digest, structs = Structs}) ->
     digest(Module) =:= Digest andalso are_current(Structs).
 
-%% @doc Returns whether the module that is loaded now has states of the same version.
+%% @doc Returns whether the module that is loaded now has the same `vsn' and `save_as'.
 -spec is_same_vsn(code()) -> boolean().
-is_same_vsn(#code{module = Module, digest = Digest, vsn = Vsn}) ->
+is_same_vsn(#code{module = Module, digest = Digest, vsn = Vsn, save_as = SaveAs}) ->
     digest(Module) =:= Digest
         orelse try quorate_server_options:read(Module) of
-                   {ok, #{vsn := Vsn}} -> true;
+                   {ok, #{vsn := Vsn} = Options} -> maps:get(save_as, Options, none) =:= SaveAs;
                    _ -> false
                catch
                    _:_ -> false
@@ -84,14 +86,15 @@ check_structs(State, #server{code = #code{module = Module} = Code} = Server) ->
 
 %% @doc Returns what is stored of a state, with its version. Fails if the module got another
 %% `vsn', since its new save/1 expects another shape of the state.
--spec save({loaded, State :: term()} | unloaded, code() | undefined) ->
-          {ok, {non_neg_integer(), Saved :: term()} | unloaded} | {error, Reason :: term()}.
-save(unloaded, _) ->
+-spec save({loaded, State :: term()} | unloaded, code() | undefined,
+           quorate_server_value:store()) ->
+          {ok, quorate_server_value:state()} | {error, Reason :: term()}.
+save(unloaded, _, _) ->
     {ok, unloaded};
-save({loaded, State}, #code{has_save = false, vsn = Vsn}) ->
+save({loaded, State}, #code{has_save = false, save_as = none, vsn = Vsn}, _) ->
     {ok, {Vsn, State}};
-save({loaded, State}, #code{module = Module, vsn = Vsn} = Code) ->
-    Result = try {ok, {Vsn, Module:save(State)}}
+save({loaded, State}, Code, Store) ->
+    Result = try stored(State, Code, Store)
              catch Class:Reason:Stack ->
                  Exception = {exception, Class, Reason, Stack},
                  _ = (quorate_host:worker()):count_exception(save, Exception),
@@ -103,6 +106,19 @@ save({loaded, State}, #code{module = Module, vsn = Vsn} = Code) ->
     end.
 
 %% Internals
+
+stored(State, #code{module = Module, vsn = Vsn, save_as = none}, _) ->
+    {ok, {Vsn, Module:save(State)}};
+stored(State, #code{module = Module, vsn = Vsn, save_as = SaveAs}, Store) ->
+    Saved = quorate_server_value:save(Module, State),
+    case quorate_server_dump:applies(SaveAs, quorate_server_value:vsn(Store))
+        andalso quorate_server_value:is_changed(Saved, Store) of
+        true -> dumped(quorate_server_dump:dump(Module, SaveAs, State, Saved), SaveAs, Saved);
+        false -> {ok, {Vsn, Saved}}
+    end.
+
+dumped({ok, Dumped}, SaveAs, Saved) -> {ok, {SaveAs, Dumped, Saved}};
+dumped({error, Reason}, _, _) -> {error, Reason}.
 
 are_current([{Module, Digest} | Rest]) -> digest(Module) =:= Digest andalso are_current(Rest);
 are_current([]) -> true.

@@ -29,6 +29,7 @@ class(too_many_sandboxes) -> overload;
 class(<<"busy">>) -> overload;
 class(Text) when is_binary(Text) -> permanent;
 class({ended, Reason}) -> class_of_exit(Reason);
+class({not_saved, lossy_dump}) -> permanent;
 class({not_saved, Reason}) when is_atom(Reason) -> outage;
 class({not_saved, _}) -> permanent;
 class({exception, _, _, _}) -> permanent;

@@ -250,7 +250,7 @@ send_oldest_first([]) ->
     ok.
 
 write(#server{code = Code, data = #data{state = State, requests = Requests} = Data}) ->
-    case quorate_server_reload:save(State, Code) of
+    case quorate_server_reload:save(State, Code, Data#data.store) of
         {ok, Saved} ->
             quorate_server_value:write(Saved, Requests, Data#data.must_write, Data#data.store);
         {error, Reason} ->
@@ -258,7 +258,8 @@ write(#server{code = Code, data = #data{state = State, requests = Requests} = Da
     end.
 
 explain({exception, _, _, _} = Exception) ->
-    ["save/1 has failed\n", quorate_server_callback:describe(Exception)];
+    ["save/1, or the round trip of dump/2, has failed\n",
+     quorate_server_callback:describe(Exception)];
 explain(Reason) ->
     io_lib:format("~0tP", [quorate_redact:term(Reason), 30]).
 

@@ -7,25 +7,26 @@
 %% change. That is why a request can be repeated after any failure, without a request id.
 -module(quorate_server_change).
 
--export([decide/4, within/2]).
+-export([decide/5, within/2]).
 
 -export_type([change/0]).
 
 -type change() :: quorate_server:update_function() | upgrade.
 
 %% @doc Returns what to do with a state. Exceptions of the user's code pass through.
--spec decide(change(), quorate_server_options:address(), Vsn :: non_neg_integer(), term()) ->
+-spec decide(change(), quorate_server_options:address(), quorate_server_options:options(),
+             StoredVsn :: non_neg_integer(), State :: term()) ->
           same | upgrade | {ok, quorate_server_callback:result()}
         | {error, quorate_server:update_failure()}.
-decide(upgrade, Address, Vsn, State) ->
-    case reloaded(Address, Vsn, State) of
+decide(upgrade, Address, Options, Stored, State) ->
+    case reloaded(Address, Options, Stored, State) of
         {ok, _} -> upgrade;
         {error, Reason} -> {error, Reason}
     end;
-decide(Function, Address, Vsn, State) ->
+decide(Function, Address, Options, Stored, State) ->
     case call(Function, Address, State) of
         {ok, {_, {state, New}, _}} = Change ->
-            case reloaded(Address, Vsn, New) of
+            case reloaded(Address, Options, Stored, New) of
                 {ok, Loaded} -> if_final(call(Function, Address, Loaded), Change);
                 {error, Reason} -> {error, Reason}
             end;
@@ -68,6 +69,16 @@ if_final(same, Change) -> Change;
 if_final({ok, _}, _) -> {error, not_idempotent}.
 
 %% Returns the state as the next start of the server would have it.
-reloaded(#{module := Module} = Address, Vsn, State) ->
-    Value = quorate_server_value:wrap(Vsn, quorate_server_value:save(Module, State)),
-    quorate_server_view:load(Address, Vsn, {ok, Value}).
+reloaded(#{module := Module} = Address, #{vsn := Vsn} = Options, Stored, State) ->
+    Saved = quorate_server_value:save(Module, State),
+    SaveAs = maps:get(save_as, Options, none),
+    {Under, Result} = case quorate_server_dump:applies(SaveAs, Stored) of
+                          true -> {SaveAs, quorate_server_dump:dump(Module, SaveAs, State, Saved)};
+                          false -> {Vsn, {ok, Saved}}
+                      end,
+    case Result of
+        {ok, Term} ->
+            quorate_server_view:load(Address, Vsn, {ok, quorate_server_value:wrap(Under, Term)});
+        {error, Reason} ->
+            {error, {not_saved, Reason}}
+    end.

@@ -128,8 +128,9 @@ ending({error, {stopped, Why, #{last := Last} = Report}}) ->
 
 sweep(Module, Change, Options) ->
     Plan = (maps:with([vsn, timeout, dry_run], Options))#{change => Change},
-    quorate_server_sweep:run(Module, fun(Address, Stored) -> visit(Address, Stored, Plan) end,
-                             #{same => 0, changed => 0}, Options).
+    {ok, OfModule} = quorate_server_options:read(Module),
+    Visit = fun(Address, Stored) -> visit(Address, Stored, OfModule, Plan) end,
+    quorate_server_sweep:run(Module, Visit, #{same => 0, changed => 0}, Options).
 
 unreadable(#{failed := [{Key, Reason} | _]}) -> {error, {unreadable, Key, Reason}}.
 
@@ -141,22 +142,25 @@ saved_vsn(#{value := {ok, Value}}) ->
         error -> {error, unsupported}
     end.
 
-visit(Address, Stored, #{change := Change, vsn := Vsn, timeout := Ms} = Plan) ->
-    case Change =:= upgrade andalso saved_vsn(Stored) =:= {ok, Vsn} of
-        true ->
+visit(Address, Stored, Options, #{change := Change, vsn := Vsn, timeout := Ms} = Plan) ->
+    Written = quorate_server_dump:written(Options),
+    case saved_vsn(Stored) of
+        {ok, Saved} when Change =:= upgrade, Saved >= Written, Saved =< Vsn ->
             {ok, same};
-        false ->
+        _ ->
             _ = process_flag(trap_exit, true),
-            case quorate_server_change:within(Ms, fun() -> preview(Address, Stored, Plan) end) of
+            Preview = fun() -> preview(Address, Stored, Options, Plan) end,
+            case quorate_server_change:within(Ms, Preview) of
                 needs_change -> change(Address, Plan);
                 Outcome -> Outcome
             end
     end.
 
-preview(Address, #{value := Value}, #{change := Change, vsn := Vsn, dry_run := IsDry}) ->
-    case quorate_server_view:load(Address, Vsn, Value) of
+preview(Address, Stored, Options, #{change := Change, vsn := Vsn, dry_run := IsDry}) ->
+    case quorate_server_view:load(Address, Vsn, map_get(value, Stored)) of
         {ok, State} ->
-            case quorate_server_change:decide(Change, Address, Vsn, State) of
+            {ok, Saved} = saved_vsn(Stored),
+            case quorate_server_change:decide(Change, Address, Options, Saved, State) of
                 same -> {ok, same};
                 {error, Reason} -> {error, Reason};
                 _ when not IsDry -> needs_change;

@@ -34,11 +34,12 @@ update(_, {ok, Server}) ->
 update(_, Failed) ->
     Failed.
 
-decide(#{change := Change, vsn := Vsn, timeout := Ms}, Server) ->
+decide(#{change := Change, timeout := Ms}, Server) ->
     #server{id = Id, module = Module, code = Code, arguments = #{key := Key, scope := Scope},
-            data = #data{state = {loaded, State}}} = Server,
+            options = Options, data = #data{state = {loaded, State}, store = Store}} = Server,
     Address = #{id => Id, module => Module, key => Key, scope => Scope},
-    Decide = fun() -> quorate_server_change:decide(Change, Address, Vsn, State) end,
+    Stored = quorate_server_value:vsn(Store),
+    Decide = fun() -> quorate_server_change:decide(Change, Address, Options, Stored, State) end,
     Decision = quorate_server_change:within(Ms, Decide),
     case quorate_server_reload:is_same_vsn(Code) of
         true -> Decision;
@@ -47,8 +48,8 @@ decide(#{change := Change, vsn := Vsn, timeout := Ms}, Server) ->
 
 carry_out(same, Server) ->
     {{ok, same}, Server};
-carry_out(upgrade, #server{options = #{vsn := Vsn}, data = #data{store = Before}} = Server) ->
-    case quorate_server_value:upgrade(Vsn, Before) of
+carry_out(upgrade, #server{options = Options, data = #data{store = Before}} = Server) ->
+    case quorate_server_value:upgrade(quorate_server_dump:written(Options), Before) of
         {ok, Store} ->
             {{ok, changed},
              quorate_server_batch:note_store(Store, quorate_server_batch:open(Server))};

@@ -19,7 +19,7 @@ groups() ->
     [{local, [], Cases ++ [all_are_covered, name, vsn, sleep_after, max_queue, keep_request_ids,
                            max_request_ids, max_long_request_ids, delete_after, project,
                            project_concurrency, on_failure, delete_waits_for, a_shared_name,
-                           a_kept_reply_gains_fields]},
+                           a_kept_reply_gains_fields, save_as]},
      {cluster, [], Cases ++ [allow_move, isolation]}].
 
 init_per_group(Group, Config) -> ct_outbox_group:start(Group, Config).
@@ -324,6 +324,14 @@ start_job(Status, Call, Options) ->
         Found =/= []
     end).
 
+save_as(Config) -> on(Config, fun() ->
+    [begin
+         options(Options#{vsn => 3}),
+         {ok, ok} = put_state(1, {loaded, Stored, new}),
+         ?assertEqual({ok, #{Stored => 1}}, quorate_server:versions(get(module)))
+     end || {Options, Stored} <- [{#{save_as => 1}, 1}, {#{save_as => 2}, 2}, {#{}, 3}]]
+end).
+
 project(Config) -> on(Config, fun() ->
     true = register(?MODULE, self()),
     Projected = fun(View) -> receive {project, Pid, {changed, View}} -> Pid ! go end end,
@@ -386,7 +394,8 @@ options(Options) ->
     Project = ["project(_, Change, _) ->"
                "    server_options_SUITE ! {project, self(), Change}, receive go -> ok end."
                || whereis(?MODULE) =:= self()],
-    everywhere(ct_code, load, [get(module), Functions ++ Project]).
+    Dump = ["dump(Vsn, {loaded, Vsn, Saved}) -> Saved." || is_map_key(save_as, Options)],
+    everywhere(ct_code, load, [get(module), Functions ++ Project ++ Dump]).
 
 %% The server reads its options with the next call.
 change(Options) ->

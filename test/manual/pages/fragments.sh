@@ -449,6 +449,11 @@ for _ <- 1..2, do: Shop.Before.call!(1, :apples)
 $(block 'elixir counts' | sed 's/Shop.Cart/Shop.Counts/')
 Shop.Counts.peek!(1)
 # => %{apples: 2}
+Shop.Counts.call!(2, {:add, :figs})
+{Shop.Before.peek!(2), Shop.Counts.delete(2)}
+# => {[:figs], :ok}
+Code.put_compiler_option(:ignore_module_conflict, true)
+$(block 'elixir counts' | sed 's/Shop.Cart/Shop.Counts/; s/, save_as: 1//; /def dump/d')
 $(block 'elixir upgrade' | sed 's/Shop.Cart/Shop.Counts/')
 defmodule Shop.Cached do
   use Quorate.Server
