@@ -258,8 +258,8 @@ is_server(#proxy{start = {Module, _, _}}) -> Module =:= quorate_server.
 
 %% The Logger metadata of a server's caller is not for the inside, nor is the pid of a tree's.
 without_caller({'$quorate_server' = Tag, Body, #{} = Meta}) ->
-    {Tag, Body, maps:with([module, id, call, await, has_run, keep_for, idempotent, timeout, create],
-                          Meta)};
+    {Tag, Body, maps:with([module, id, call, await, has_run, keep_for, idempotent, timeout, create,
+                           force], Meta)};
 without_caller({'$quorate_tree' = Tag, {relayed, _, Mail}, IsSaved, Ms}) ->
     {Tag, {relayed, unknown, Mail}, IsSaved, Ms};
 without_caller(Request) ->

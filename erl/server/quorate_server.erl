@@ -85,7 +85,7 @@
                      isolation => quorate:policy(), project => boolean(),
                      project_concurrency => pos_integer(), app => atom(),
                      on_failure => keep | handle_async, delete_waits_for => jobs | nothing,
-                     timeline => boolean(),
+                     timeline => boolean(), handle_delete => boolean(),
                      history => quorate:history_limits(), delete_after => pos_integer() | infinity}.
 %% The module's documentation has a table of all options.
 -type call_options() :: #{timeout => timeout(), request_id => true | request_id(),
@@ -232,11 +232,12 @@
 -callback handle_timer(Name :: term(), Payload :: term(), State) -> result(State).
 -callback handle_undelivered(To :: {module(), binary()}, Message :: term(), Reason :: term(),
                              State) -> result(State).
+-callback handle_delete(request | idle, State :: term()) -> [action()].
 -callback save(State :: term()) -> Saved :: term().
 -callback load(Vsn :: non_neg_integer(), Saved :: term()) -> State :: term().
 -callback dump(SaveAs :: non_neg_integer(), State :: term()) -> Saved :: term().
 
--optional_callbacks([view/1, dump/2]).
+-optional_callbacks([view/1, dump/2, handle_delete/2]).
 -optional_callbacks([options/0, resume/2, handle_cast/2, handle_info/2, handle_async/3,
                      handle_timer/3, save/1, load/2]).
 -optional_callbacks([handle_undelivered/4]).
@@ -271,8 +272,9 @@ cast(Server, Request, Options) ->
 -spec delete(server()) -> ok | {error, reason()}.
 delete(Server) -> delete(Server, #{}).
 
-%% @doc Deletes the state of a server, if it has one. The next call starts from `init/1'.
--spec delete(server(), timeout() | quorate:opts(#{timeout => timeout()})) ->
+%% @doc Deletes the state of a server, if it has one. The next call starts from `init/1'. It fails
+%% if `handle_delete/2' does; `force' skips that callback.
+-spec delete(server(), timeout() | quorate:opts(#{timeout => timeout(), force => boolean()})) ->
           ok | {error, reason()}.
 delete(Server, Options) ->
     only_outside(delete, fun() -> quorate_server_client:delete(Server, Options) end).

@@ -9,7 +9,7 @@
 
 -define(ARITIES, #{init => 1, resume => 2, handle_call => 3, handle_cast => 2, handle_info => 2,
                    handle_async => 3, handle_timer => 3, handle_undelivered => 4, project => 3,
-                   load => 2, dump => 2, save => 1, view => 1}).
+                   handle_delete => 2, load => 2, dump => 2, save => 1, view => 1}).
 
 %% @doc Returns `none' for any other exception. Never raises, since the term may come from an
 %% isolated server.

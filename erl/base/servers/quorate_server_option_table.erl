@@ -37,6 +37,10 @@ rows(server) ->
          expected => ":jobs or :nothing",
          meaning => "what [postpones](timers.md#deleting-idle-servers) `delete_after`: all "
              "`:jobs`, or `:nothing`"}},
+     {handle_delete, #{type => boolean, off => false,
+         expected => "a boolean; true needs handle_delete/2",
+         meaning => "calls `handle_delete/2` [before a "
+             "deletion](servers.md#stopping-and-deleting-with-actions)"}},
      {on_failure, #{type => {one_of, [keep, handle_async]}, implied => handle_async,
          expected => ":keep or :handle_async",
          meaning => "the default for its jobs. With `:keep`, a job that gives up [stays, and can "
@@ -173,6 +177,8 @@ rows(other) ->
      {limit, #{type => positive}},
      {'after', #{type => custom, expected => "a key, or for jobs the :next of a result"}},
      {prefix, #{type => custom, expected => "the beginning of keys, as a non-empty string"}},
+     %% Of delete/2.
+     {force, #{type => boolean}},
      %% Of held_work/2, release_work/2 and discard_work/2.
      {kind, #{type => custom, expected => ":job, :message or :projection"}},
      %% Of jobs/2 and the actions on jobs.

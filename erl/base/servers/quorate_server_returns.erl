@@ -48,6 +48,8 @@ split(resume, _) -> error;
 %% Its caller takes `same' itself.
 split(update_all, delete) -> {none, delete, []};
 split(update_all, Returned) -> split(resume, Returned);
+split(handle_delete, Actions) when is_list(Actions) -> {none, delete, Actions};
+split(handle_delete, _) -> error;
 split(handle_call, {reply, Reply, State}) -> {{ok, Reply}, {state, State}, []};
 split(handle_call, {reply, Reply, State, Actions}) -> {{ok, Reply}, {state, State}, Actions};
 split(handle_call, {stop, _, Reply, State}) -> {{ok, Reply}, {stop, State}, []};
@@ -71,6 +73,8 @@ forms(resume) ->
     "{:ok, State} or {:ok, State, Actions}";
 forms(update_all) ->
     ":same, {:ok, State}, {:ok, State, Actions} or :delete";
+forms(handle_delete) ->
+    "a list of actions, which may be empty";
 forms(handle_call) ->
     "{:reply, Reply, State}, {:noreply, State}, {:stop, Reason, Reply, State} or {:delete, Reply}, "
         "each with a list of actions as an optional last element";

@@ -192,7 +192,11 @@ defmodule Quorate.Server do
   }
 
   # A module gets the behaviour of these callbacks only if it marks them with @impl.
-  @marked %{{:view, 1} => Quorate.View, {:dump, 2} => Quorate.Server.Optional}
+  @marked %{
+    {:view, 1} => Quorate.View,
+    {:dump, 2} => Quorate.Server.Optional,
+    {:handle_delete, 2} => Quorate.Server.Optional
+  }
 
   @generated [call: 2, call: 3, call!: 2, call!: 3, cast: 2, cast: 3] ++
                [delete: 1, delete: 2, keys: 0, keys: 1, options: 0]
@@ -332,8 +336,8 @@ defmodule Quorate.Server do
     do: server |> check_key() |> :quorate_server.cast(request, options) |> checked(server)
 
   @doc """
-  Deletes the state of a server, if it has one. The next call starts from `c:init/1`. The option
-  is `:timeout`.
+  Deletes the state of a server, if it has one. The next call starts from `c:init/1`. The options
+  are `:timeout`, and `force: true`, which skips `c:Quorate.Server.Optional.handle_delete/2`.
   """
   @spec delete(server(), timeout() | keyword()) :: :ok | {:error, reason()}
   def delete(server, options \\ []),

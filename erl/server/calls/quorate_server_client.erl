@@ -45,11 +45,11 @@ cast(Server, Request, Options) -> without_reply(request(Server, {cast, Request},
 delete(Server, Options) ->
     without_reply(request(Server, delete, Options)).
 
-%% @doc For a caller that may lack the server's module.
+%% @doc For a caller that may lack the server's module. It runs no code of the user's.
 -spec delete_by_id(quorate_server_options:address(), pos_integer()) ->
           ok | {error, quorate_server:reason()}.
 delete_by_id(Address, Ms) ->
-    without_reply(attempt(#call{address = Address, body = delete, meta = #{},
+    without_reply(attempt(#call{address = Address, body = delete, meta = #{force => true},
                                 until = quorate_deadline:in(Ms)})).
 
 %% @doc Makes a request to the outbox of a server (quorate_server_outbox_api).

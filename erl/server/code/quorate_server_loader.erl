@@ -12,7 +12,7 @@
 -include("../quorate_server.hrl").
 -include("../quorate_server_process.hrl").
 
--export([start/2, load/2, update/2, update_call/2, update_reply/3]).
+-export([start/2, load/2, is_loaded/1, update/2, update_call/2, update_reply/3]).
 
 %% A failed search for a worker with other code is not repeated within this time.
 -define(RELOCATE_MS, 1000).
@@ -49,6 +49,10 @@ load(Meta, #server{code = Code, data = #data{state = State}, batch = Batch} = Se
         false when Batch =:= none -> load_new(Meta, unload(Server));
         false -> load_new(Meta, unload(element(2, quorate_server_actions:commit(Server))))
     end.
+
+-spec is_loaded(#server{}) -> boolean().
+is_loaded(#server{code = Code, data = #data{state = State}}) ->
+    State =/= unloaded andalso quorate_server_reload:is_current(Code).
 
 %% @doc Brings the structs in a saved term up to date, as those of the state.
 -spec update(term(), #server{}) -> term().
@@ -174,7 +178,8 @@ resume(Meta, #server{module = Module, code = Code, data = #data{state = {_, Stat
         Checked = quorate_server_callback:result(Module, resume, Module:resume(State, Context)),
         quorate_server_jobs:keep_existing(quorate_server_outbox:prepare(Module, Checked))
     end,
-    {Result, Server} = case erlang:function_exported(Module, resume, 2) of
+    {Result, Server} = case erlang:function_exported(Module, resume, 2)
+                           andalso not is_map_key(skips_resume, Meta) of
                            true -> quorate_server_actions:run(resume, Meta, Resume, Before);
                            false -> {none, Before}
                        end,

@@ -203,6 +203,10 @@ sequel(async, #{task := Name}) ->
 sequel(handle_timer, #{timer := Name}) ->
     io_lib:format("; the state is unchanged, and the timer ~0tP is repeated after a pause",
                   [quorate_redact:term(Name), 20]);
+sequel(handle_delete, #{timer := _}) ->
+    "; delete_after tries again after a pause, unless delete_waits_for is nothing";
+sequel(handle_delete, _) ->
+    "; the state stays, and the option force of delete/2 would skip this callback";
 sequel(project, _) ->
     "; the state is saved, and the projection is repeated after a pause";
 sequel(after_save, _) ->

@@ -25,7 +25,7 @@
 
 -import(quorate_server_actions, [carry_out/3, commit/1]).
 -import(quorate_server_batch,
-        [put_state/2, put_requests/2, remember/3, delete/1, answer/3,
+        [put_state/2, remember/3, answer/3,
          send/2, wait/4, answer_later/3, revoke_replies/1, abandon_waiting/2, has_state/1]).
 -import(quorate_server_effects, [settle/1]).
 -import(quorate_server_loader, [load/2]).
@@ -260,9 +260,11 @@ unless_full(Callback, Message, #server{id = Id, dropped = Dropped} = Server) ->
             Server#server{dropped = Dropped + 1}
     end.
 
-request(delete, Caller, _, #server{data = #data{requests = Requests}} = Server) ->
-    Forgotten = put_requests(quorate_server_requests:forget_replies(Requests), Server),
-    answer(Caller, {ok, ok}, delete(Forgotten));
+request(delete, Caller, Meta, Before) ->
+    case quorate_server_deletion:run(request, Meta, fun callback/4, Before) of
+        {ok, Server} -> answer(Caller, {ok, ok}, Server);
+        {Error, Server} -> quorate_server_batch:fail(Caller, Error, Meta, Server)
+    end;
 %% `view' is for a relay. `tasks', `runs' and `clock' are for tests (quorate_server_clock).
 request(view, Caller, Meta, Before) ->
     {Loaded, Resumed} = load(Meta, Before),
@@ -429,7 +431,7 @@ fire_singly(Left, Before) ->
 fire(Name, Timer, {ok, Before}) ->
     case {quorate_server_timers:next_due(Before), quorate_server_timers:is_own(Name)} of
         {{Name, Timer}, true} ->
-            quorate_server_timers:expire(Timer, Before);
+            quorate_server_timers:expire(Timer, fun(S) -> delete_idle(Name, Timer, S) end, Before);
         {{Name, Timer}, false} ->
             case run_timer(Name, Timer, Before) of
                 {{ok, Result}, Server} ->
@@ -444,6 +446,17 @@ fire(Name, Timer, {ok, Before}) ->
     end;
 fire(Name, Timer, {{_, Reason}, Server}) ->
     failed(Name, Timer, Reason, Server).
+
+%% With `delete_waits_for => nothing' the data has to go on time, even if handle_delete/2 fails.
+delete_idle(Name, Timer, Before) ->
+    case quorate_server_deletion:run(idle, #{timer => Name}, fun callback/4, Before) of
+        {ok, Server} ->
+            Server;
+        {_, #server{options = #{delete_waits_for := nothing}} = Server} ->
+            element(2, quorate_server_deletion:run(idle, #{force => true}, fun callback/4, Server));
+        {{_, Reason}, Server} ->
+            failed(Name, Timer, Reason, Server)
+    end.
 
 %% Without its zone a cron timer has no next time. So it fails before its callback has any effect.
 run_timer(Name, Timer, #server{id = Id, module = Module} = Server) ->

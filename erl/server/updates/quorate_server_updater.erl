@@ -7,31 +7,34 @@
 
 -include("../quorate_server_process.hrl").
 
--export([handle/3]).
+-export([handle/4]).
 
 %% `vsn' is that of the caller's code. `was_asleep': the server was woken for this request.
 -type request() :: #{change := quorate_server_change:change(), vsn := non_neg_integer(),
                      timeout := pos_integer(), was_asleep := boolean()}.
 -type answer() :: {ok, same | changed} | {error | retry, term()}.
 
--spec handle(request(), quorate_server_callback:context(), #server{}) -> {answer(), #server{}}.
-handle(Request, Meta, Server) ->
+-spec handle(request(), quorate_server_callback:context(), quorate_server_actions:run(),
+             #server{}) -> {answer(), #server{}}.
+handle(Request, Meta, Run, Server) ->
     case quorate_server_batch:has_state(Server) of
-        true -> sleep_again(Request, update(Request, quorate_server_loader:load(Meta, Server)));
-        false -> {{error, not_found}, Server}
+        true ->
+            sleep_again(Request, update(Request, Run, quorate_server_loader:load(Meta, Server)));
+        false ->
+            {{error, not_found}, Server}
     end.
 
 %% Internals
 
 %% The caller checks the code and the deployments too, but either may have changed since.
-update(#{vsn := Vsn} = Request, {ok, #server{id = Id, options = #{vsn := Vsn}} = Server}) ->
+update(#{vsn := Vsn} = Request, Run, {ok, #server{id = Id, options = #{vsn := Vsn}} = Server}) ->
     case quorate_deployment_table:open_for(Id) of
         {ok, Number} -> {{error, {in_progress, Number}}, Server};
-        none -> carry_out(decide(Request, Server), Server)
+        none -> carry_out(decide(Request, Server), Run, Server)
     end;
-update(_, {ok, Server}) ->
+update(_, _, {ok, Server}) ->
     {{error, {different_code, [node()]}}, Server};
-update(_, Failed) ->
+update(_, _, Failed) ->
     Failed.
 
 decide(#{change := Change, timeout := Ms}, Server) ->
@@ -46,9 +49,9 @@ decide(#{change := Change, timeout := Ms}, Server) ->
         false -> {error, {not_saved, code_changed}}
     end.
 
-carry_out(same, Server) ->
+carry_out(same, _, Server) ->
     {{ok, same}, Server};
-carry_out(upgrade, #server{options = Options, data = #data{store = Before}} = Server) ->
+carry_out(upgrade, _, #server{options = Options, data = #data{store = Before}} = Server) ->
     case quorate_server_value:upgrade(quorate_server_dump:written(Options), Before) of
         {ok, Store} ->
             {{ok, changed},
@@ -56,18 +59,17 @@ carry_out(upgrade, #server{options = Options, data = #data{store = Before}} = Se
         same ->
             {{ok, same}, Server}
     end;
-%% Drops the saved replies as quorate_server:delete/1 does, since they may contain parts of the
-%% state.
-carry_out({ok, {_, delete, []} = Result}, #server{data = #data{requests = Requests}} = Before) ->
-    Forgotten = quorate_server_requests:forget_replies(Requests),
-    Server = quorate_server_batch:put_requests(Forgotten, Before),
-    {{ok, changed}, quorate_server_actions:carry_out(Result, #{}, Server)};
-carry_out({ok, {_, _, Actions} = Result}, Server) ->
+carry_out({ok, {_, delete, []}}, Run, Before) ->
+    case quorate_server_deletion:run(request, #{}, Run, Before) of
+        {ok, Server} -> {{ok, changed}, Server};
+        Failed -> Failed
+    end;
+carry_out({ok, {_, _, Actions} = Result}, _, Server) ->
     case quorate_server_outbox:admit(update_all, Actions, #{}, Server) of
         ok -> {{ok, changed}, quorate_server_actions:carry_out(Result, #{}, Server)};
         {error, Reason} -> {{error, Reason}, Server}
     end;
-carry_out({error, Reason}, Server) ->
+carry_out({error, Reason}, _, Server) ->
     {{error, Reason}, Server}.
 
 %% A server that was woken only for the update sleeps again, so that an update doesn't fill the

@@ -19,7 +19,7 @@ groups() ->
     [{local, [], Cases ++ [all_are_covered, name, vsn, sleep_after, max_queue, keep_request_ids,
                            max_request_ids, max_long_request_ids, delete_after, project,
                            project_concurrency, on_failure, delete_waits_for, a_shared_name,
-                           a_kept_reply_gains_fields, save_as]},
+                           a_kept_reply_gains_fields, save_as, handle_delete]},
      {cluster, [], Cases ++ [allow_move, isolation]}].
 
 init_per_group(Group, Config) -> ct_outbox_group:start(Group, Config).
@@ -332,6 +332,18 @@ save_as(Config) -> on(Config, fun() ->
      end || {Options, Stored} <- [{#{save_as => 1}, 1}, {#{save_as => 2}, 2}, {#{}, 3}]]
 end).
 
+handle_delete(Config) -> on(Config, fun() ->
+    [begin
+         options(Options),
+         {ok, ok} = put_state(1, first),
+         case {quorate_server:delete(server(1), 30000), IsAsked} of
+             {{error, {exception, exit, asked, _}}, true} -> ok;
+             {ok, false} -> ok
+         end
+     end || {Options, IsAsked} <- [{#{handle_delete => true}, true},
+                                   {#{handle_delete => false}, false}, {#{}, false}]]
+end).
+
 project(Config) -> on(Config, fun() ->
     true = register(?MODULE, self()),
     Projected = fun(View) -> receive {project, Pid, {changed, View}} -> Pid ! go end end,
@@ -395,7 +407,8 @@ options(Options) ->
                "    server_options_SUITE ! {project, self(), Change}, receive go -> ok end."
                || whereis(?MODULE) =:= self()],
     Dump = ["dump(Vsn, {loaded, Vsn, Saved}) -> Saved." || is_map_key(save_as, Options)],
-    everywhere(ct_code, load, [get(module), Functions ++ Project ++ Dump]).
+    Delete = ["handle_delete(_, _) -> exit(asked)." || is_map_key(handle_delete, Options)],
+    everywhere(ct_code, load, [get(module), Functions ++ Project ++ Dump ++ Delete]).
 
 %% The server reads its options with the next call.
 change(Options) ->

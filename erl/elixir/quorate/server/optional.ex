@@ -18,5 +18,19 @@ defmodule Quorate.Server.Optional do
   """
   @callback dump(save_as :: non_neg_integer(), Quorate.Server.state()) :: term()
 
-  @optional_callbacks dump: 2
+  @doc """
+  With the option `handle_delete: true`: returns the last actions of a server, such as messages that
+  release what it has reserved. They are saved with the deletion, and can't be jobs, tasks or timers.
+
+  The reason is `:request` for `Quorate.Server.delete/2` and `Quorate.Server.update_all/3`, and
+  `:idle` for `:delete_after`. If the callback raises, or the outbox is full, the state stays: the
+  request fails, and `:delete_after` tries again like a timer. `force: true` and
+  `delete_waits_for: :nothing` delete regardless.
+
+  It doesn't run for a key without a saved state, when another callback returns `:delete`, for
+  `quorate sandbox delete` and `erase`, or when an isolated server is too slow to answer a request.
+  """
+  @callback handle_delete(:request | :idle, Quorate.Server.state()) :: [Quorate.Server.action()]
+
+  @optional_callbacks dump: 2, handle_delete: 2
 end
