@@ -164,7 +164,14 @@ defmodule Quorate.MixProject do
     [
       Servers: [Quorate.Server],
       "For callers": [Quorate.Error, Quorate.LiveView],
-      "For callbacks": [Quorate.Ecto, Quorate.Projection, Quorate.Server.Optional, Quorate.View],
+      "For callbacks": [
+        Quorate.Ecto,
+        Quorate.Projection,
+        Quorate.Server.Optional,
+        Quorate.Tape,
+        Quorate.Tape.Excerpt,
+        Quorate.View
+      ],
       "For operators": [
         Quorate.ConfigSync,
         Quorate.Dashboard,

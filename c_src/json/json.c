@@ -25,7 +25,7 @@ struct level {
     uint32_t left;            /* ARRAY, OBJECT: elements left, including keys */
     bool is_first;
     bool is_in_reason;
-    const char *shown; /* the fields of a struct in a reason; NULL: all */
+    const char *shown; /* the fields of a struct; NULL: all */
 };
 
 /* --- Simple terms --------------------------------------------------------- */
@@ -373,14 +373,32 @@ static const char *shown_fields(struct bytes raw)
                : "__struct__ __exception__ message";
 }
 
-/* Notes whether a container that has just begun is part of a reason. */
+/* Returns the fields of a map in an application's data that are shown; NULL:
+ * all. The blocks of a tape are encoded, and may have megabytes. */
+static const char *data_fields(struct etf_reader before)
+{
+    struct bytes raw;
+
+    if (etf_read_raw(&before, &raw) != 0) {
+        return NULL;
+    }
+    return text_is(term_atom(term_get(raw, "__struct__")),
+                   "Elixir.Quorate.Tape")
+               ? "__struct__ count bytes"
+               : NULL;
+}
+
+/* Notes whether a container that has just begun is part of a reason, and which
+ * of its fields are shown. */
 static void note_reason(struct level *level, bool is_in_reason,
                         enum style style, struct etf_reader before)
 {
     struct etf_reader first = level->reader;
     struct bytes raw;
 
-    level->shown = NULL;
+    level->shown = style == STYLE_DATA && level->kind == LEVEL_OBJECT
+                       ? data_fields(before)
+                       : NULL;
     level->is_in_reason =
         is_in_reason || (style == STYLE_TERM && level->kind == LEVEL_ARRAY &&
                          level->left == 2 &&

@@ -27,11 +27,12 @@
                                   const char *fields);
 
 /* As json_put_term(), for the data of an application: Elixir's `nil` becomes
- * null, too, and numbers keep all their digits. json_exact.h tells whether
- * anything is lost. */
+ * null, too, and numbers keep all their digits. A tape shows only its size.
+ * json_exact.h tells whether anything is lost. */
 [[nodiscard]] int json_put_data(struct buf *text, struct bytes raw);
 
-/* As json_put_data(), but binaries that are not UTF-8 are in Base64. */
+/* As json_put_data(), but tapes are whole, and binaries that are not UTF-8 are
+ * in Base64. */
 [[nodiscard]] int json_put_exact(struct buf *text, struct bytes raw);
 
 /* Appends a string with quotes. Invalid UTF-8 is read as Latin-1. Characters

@@ -12,7 +12,7 @@
 -export_type([marked/0, why/0]).
 
 -type marked() :: {'$quorate_isolated', binary()}.
--type why() :: too_large | compressed | malformed | function | pid | port | reference
+-type why() :: too_large | compressed | malformed | function | pid | port | reference | tape
              | {unknown_atom, binary()}.
 
 -define(MARK, '$quorate_isolated').
@@ -186,6 +186,9 @@ list(Count, Bytes) ->
     {[Tail | Elements], Rest} = reversed_terms(Count + 1, Bytes, []),
     {lists:reverse(Elements, Tail), Rest}.
 
+%% The functions of a tape would decode its blocks as trusted terms.
+map(0, _, #{'__struct__' := 'Elixir.Quorate.Tape'}) ->
+    throw(tape);
 map(0, Bytes, Map) ->
     {Map, Bytes};
 map(Count, Bytes, Map) ->

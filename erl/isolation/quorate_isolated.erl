@@ -119,6 +119,7 @@ init(Parent, #{start := Start} = Child, #{isolation := Policy} = Options, Contex
                             ok = proc_lib:init_ack({error, Reason}),
                             exit(normal)
                     end,
+    _ = code:ensure_loaded(quorate_tape), % a reply or a view may have the atoms of an excerpt
     {Store, Server} = quorate_isolated_store:new(Child, Context),
     Order = Server#{child => Child, settings => quorate_setting_values:live(),
                     health_window => quorate_health_config:window_ms(),

@@ -19,6 +19,9 @@ explain(Syntax, servers) ->
     {ok, quorate_wording:say(Syntax, {"no server can match; give the module of a server, {Module, "
                                       "Key}, an id with a slash such as \"Shop.Order/7\", "
                                       "{:name, Name} without a slash, or :all", []})};
+explain(Syntax, bookmark) ->
+    {ok, quorate_wording:say(Syntax, {":after and :before take a bookmark, or a position as an "
+                                      "integer", []})};
 explain(_, job_name) ->
     {ok, <<"the name of a job or wait is incomplete; give all of it, or only its first element">>};
 explain(_, ttl) ->

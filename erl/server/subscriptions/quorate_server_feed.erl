@@ -66,6 +66,7 @@ changed(false, #server{id = Id, epoch = Epoch} = Server) ->
     case view(Server) of
         {ok, {_, View}} ->
             _ = erase(?FAILING),
+            ok = quorate_server_warnings:of_view(View, Server#server.module),
             (quorate_host:watchers()):changed(Id, Epoch, {changed, View},
                                               fun() -> view_before(Server) end);
         {error, {exception, _, _, _} = Exception} ->

@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc Raises the garbage collector's limit for binaries while a server has a large outbox or many
-%% request ids. A part of quorate_server_writer.
+%% @doc Raises the garbage collector's limit for binaries while a server has large tapes, a large
+%% outbox or many request ids. A part of quorate_server_writer.
 %%
 %% The runtime sweeps a whole heap when the binaries of its old generation exceed a limit, and
 %% doesn't raise that limit for binaries that stay. So every second collection would copy all that

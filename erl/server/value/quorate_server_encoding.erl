@@ -4,14 +4,14 @@
 %%
 %% A small value is encoded as a whole, which is fastest. Of a large value it keeps the encoded
 %% state, outbox and request ids (quorate_server_parts), and encodes only what has changed. Either
-%% way the bytes are one ordinary external term.
+%% way the bytes are one ordinary external term. quorate_server_tapes encodes the state.
 -module(quorate_server_encoding).
 
 -export([new/0, encode/3, measure/3, split_size/1]).
 
 -export_type([encoding/0]).
 
--record(large, {state :: quorate_server_parts:parts(),
+-record(large, {state :: quorate_server_tapes:encoded(),
                 outbox :: quorate_server_parts:parts(),
                 ids :: quorate_server_parts:parts()}).
 
@@ -35,11 +35,12 @@ encode(Value, Ids, small) ->
             {Bytes, small};
         _ ->
             None = quorate_server_parts:new(),
-            encode(Value, Ids, #large{state = None, outbox = None, ids = None})
+            encode(Value, Ids, #large{state = quorate_server_tapes:new(), outbox = None,
+                                      ids = None})
     end;
 encode({_, _, Fields} = Value, Changed, #large{state = State, outbox = Outbox, ids = Ids}) ->
     {_, NewIds} = maps:get(requests, Fields, {0, #{}}),
-    Large = #large{state = quorate_server_parts:whole(maps:get(state, Fields, []), State),
+    Large = #large{state = quorate_server_tapes:encode(maps:get(state, Fields, []), State),
                    outbox = quorate_server_parts:update(maps:get(outbox, Fields, []), [], Outbox),
                    ids = quorate_server_parts:update(NewIds, Changed, Ids)},
     Pairs = [Part || Key <- [state, outbox, requests], Part <- pair(Key, Fields, Large)],
@@ -58,12 +59,12 @@ measure(Outbox, Hints, #large{outbox = Before} = Large) ->
     Parts = quorate_server_parts:update(Outbox, Hints, Before),
     {quorate_server_parts:size_of(work, Parts), Large#large{outbox = Parts}}.
 
-%% @doc Returns the bytes of the outbox and the request ids of a large value, and otherwise 0.
+%% @doc Returns the bytes of the tapes, the outbox and the request ids of a large value, or 0.
 -spec split_size(encoding()) -> non_neg_integer().
 split_size(small) ->
     0;
-split_size(#large{outbox = Outbox, ids = Ids}) ->
-    quorate_patch:size(quorate_server_parts:bytes(Outbox))
+split_size(#large{state = State, outbox = Outbox, ids = Ids}) ->
+    quorate_server_tapes:split_size(State) + quorate_patch:size(quorate_server_parts:bytes(Outbox))
         + quorate_patch:size(quorate_server_parts:bytes(Ids)).
 
 %% Internals
@@ -77,7 +78,7 @@ head({quorate_server, 1, Fields}) ->
       ?MAP_EXT, (map_size(Fields)):32, Pairs/binary>>.
 
 pair(state, #{state := _}, #large{state = State}) ->
-    [{1, ?KEY("state")}, {2, quorate_server_parts:bytes(State)}];
+    [{1, ?KEY("state")}, {2, quorate_server_tapes:bytes(State)}];
 pair(outbox, #{outbox := _}, #large{outbox = Outbox}) ->
     [{3, ?KEY("outbox")}, {4, quorate_server_parts:bytes(Outbox)}];
 pair(requests, #{requests := {Horizon, _}}, #large{ids = Ids}) ->

@@ -486,6 +486,25 @@ END
     run_elixir changing-servers-split split.block
 }
 
+page_tapes() {
+    check_page 2 -- 'elixir '{chat,archive}
+    cat >tapes.block <<END
+# iex -S mix
+defmodule Support.Archive, do: def(put!(_key, [{"hello", {1, _}} | _]), do: :ok)
+$(block 'elixir chat' | sed '$d')
+$(block 'elixir archive' | sed 's/^./  &/')
+end
+Support.Chat.call!(1, {:say, "hello"})
+Enum.to_list(Support.Chat.peek!(1).messages)
+# => ["hello"]
+Support.Chat.call!(1, :archive)
+# A moment later:
+Enum.to_list(Support.Chat.peek!(1).messages)
+# => []
+END
+    run_elixir tapes-elixir tapes.block
+}
+
 page_timers() {
     check_page 4 'elixir timers' 'elixir cron' -- 'elixir '{resume,schedule}
     parse schedule
