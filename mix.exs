@@ -210,7 +210,7 @@ defmodule Quorate.MixProject do
   defp groups_for_docs do
     servers = [
       Calling: ~w(call call! cast delete id request_id outcome format_error)a,
-      Reading: ~w(peek peek! keys stream next subscribe subscribe! unsubscribe)a,
+      Reading: ~w(peek peek! read keys stream next subscribe subscribe! unsubscribe)a,
       "In a callback": ~w(ended_job ended_steps idempotency_key job_info kept_events now)a,
       "In a job": ~w(job state step await sleep snooze publish stopping? is_stopping)a,
       "For operators: jobs": ~w(jobs retry_jobs fail_jobs discard_jobs work held_work release_work

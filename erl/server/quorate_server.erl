@@ -38,7 +38,7 @@
 -export([call/2, call/3, cast/2, cast/3, delete/1, delete/2, keys/1, keys/2]).
 -export([subscribe/1, subscribe/2, unsubscribe/1, publish/1, publish/2, kept_events/1, peek/1,
          peek/2]).
--export([stream/1, stream/2, next/1]).
+-export([read/2, read/3, stream/1, stream/2, next/1]).
 -export([update_all/2, update_all/3, versions/1, upgrade/1, upgrade/2]).
 -export([held_work/2]).
 -export([history/1, state_at/2, revert/2, revert/3, timers/1, now/0]).
@@ -336,6 +336,20 @@ peek(Server) -> peek(Server, #{}).
 -spec peek(server(), timeout() | quorate:opts(#{timeout => timeout()})) ->
           {ok, View :: term()} | {error, reason()}.
 peek(Server, Options) -> only_outside(peek, fun() -> quorate_server_view:peek(Server, Options) end).
+
+%% @equiv read(Server, Field, #{})
+-spec read(server(), Field :: term()) ->
+          {ok, quorate_tape:excerpt()} | {error, quorate_tape:read_error() | reason()}.
+read(Server, Field) -> read(Server, Field, #{}).
+
+%% @doc Returns a range of the tape under this key of a server's state, as {@link
+%% quorate_tape:read/2} does. Like {@link peek/2}, it doesn't wake the server.
+-spec read(server(), Field :: term(),
+           quorate:opts(#{'after' => quorate_tape:place(), before => quorate_tape:place(),
+                          limit => pos_integer(), timeout => timeout()})) ->
+          {ok, quorate_tape:excerpt()} | {error, quorate_tape:read_error() | reason()}.
+read(Server, Field, Options) ->
+    only_outside(read, fun() -> quorate_server_tape_read:read(Server, Field, Options) end).
 
 %% @equiv stream(Module, #{})
 -spec stream(module()) -> {ok, stream()} | {error, reason()}.

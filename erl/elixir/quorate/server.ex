@@ -40,9 +40,9 @@ defmodule Quorate.Server do
 
   `use Quorate.Server` defines `call/2,3`, `call!/2,3`, `cast/2,3`, `delete/1,2` and `keys/0,1`.
   They are the functions of this module with a key in place of `{module, key}`, and can be
-  overridden. It also defines `subscribe/1,2`, `subscribe!/1,2`, `unsubscribe/1`, `peek/1,2` and
-  `peek!/1,2`, each unless the module has its own. A key is a string or an integer; `42` and `"42"`
-  are the same key.
+  overridden. It also defines `subscribe/1,2`, `subscribe!/1,2`, `unsubscribe/1`, `peek/1,2`,
+  `peek!/1,2` and `read/2,3`, each unless the module has its own. A key is a string or an integer;
+  `42` and `"42"` are the same key.
 
   A module that calls an imported function with one of these names, such as `cast/3` of
   `Ecto.Changeset`, doesn't get that function. It still has the others, and can call
@@ -203,7 +203,7 @@ defmodule Quorate.Server do
   # Many modules have these names already, also as macros, or from another `use`. So they are only
   # defined at the end of the module.
   @late [subscribe: 1, subscribe: 2, subscribe!: 1, subscribe!: 2, unsubscribe: 1] ++
-          [peek: 1, peek: 2, peek!: 1, peek!: 2]
+          [peek: 1, peek: 2, peek!: 1, peek!: 2, read: 2, read: 3]
 
   defmacro __using__(options) do
     check_literals(options)
@@ -479,6 +479,19 @@ defmodule Quorate.Server do
   @doc "Like `peek/2`, but returns the view itself, or raises a `Quorate.Error`."
   @spec peek!(server(), timeout() | keyword()) :: term()
   def peek!(server, options \\ []), do: server |> peek(options) |> ok!(server)
+
+  @doc """
+  Returns a range of the [tape](tapes.md) in this field of a server's state. It takes `:timeout`,
+  and has the options and errors of `Quorate.Tape.read/2`.
+
+  Like `peek/2`, it sees every acknowledged write, doesn't wake the server or renew `:delete_after`,
+  and returns `:not_found` or `:isolated`. A running server answers from memory. For a sleeping or
+  busy server, the caller loads the whole state.
+  """
+  @spec read(server(), term(), keyword()) ::
+          {:ok, Quorate.Tape.excerpt()} | {:error, {:trimmed, pos_integer()} | :reset | reason()}
+  def read(server, field, options \\ []),
+    do: server |> check_key() |> :quorate_server.read(field, options) |> checked(server)
 
   @doc """
   Returns a lazy stream of `{key, view}`, read as by `peek/2`, in the order of `keys/2`.

@@ -5,7 +5,7 @@
 -module(quorate_server_view).
 
 -export([peek/2, prepare/3, vsn/1, read/2, will_last/3, of_stored/3, of_state/2, guarded/1]).
--export([is_saved/2, read_lasting/2, load/3]).
+-export([is_saved/2, read_lasting/2, load/3, renames/3]).
 
 -export_type([stored/0]).
 
@@ -126,15 +126,20 @@ of_stored(#{module := Module} = Address, Vsn, #{value := Value}) ->
 %% @doc Returns the state for a stored value. Exceptions of the user's code pass through.
 -spec load(quorate_server_options:address(), Vsn :: non_neg_integer(), {ok, term()} | undefined) ->
           {ok, State :: term()} | {error, quorate_server:reason()}.
-load(#{id := Id, module := Module, key := Key, scope := Scope}, Vsn, Value) ->
-    Arguments = #{module => Module, key => Key, scope => Scope, options => #{},
-                  former => former(Vsn, Value)},
-    Renames = {Module, quorate_server_finder:former(Id, Arguments)},
+load(#{id := Id, module := Module, key := Key} = Address, Vsn, Value) ->
     Store = quorate_server_value:new(#{id => Id, epoch => 0, state => Value}),
-    case quorate_server_value:load(Module, Key, Vsn, Renames, Store) of
+    case quorate_server_value:load(Module, Key, Vsn, renames(Address, Vsn, Value), Store) of
         {ok, State, _} -> {ok, State};
         {error, Reason} -> {error, Reason}
     end.
+
+%% @doc Returns the names that the server's module may have had when it stored this value.
+-spec renames(quorate_server_options:address(), Vsn :: non_neg_integer(),
+              {ok, term()} | undefined) -> quorate_server_structs:renames().
+renames(#{id := Id, module := Module, key := Key, scope := Scope}, Vsn, Value) ->
+    Arguments = #{module => Module, key => Key, scope => Scope, options => #{},
+                  former => former(Vsn, Value)},
+    {Module, quorate_server_finder:former(Id, Arguments)}.
 
 -spec of_state(module(), State :: term()) -> View :: term().
 of_state(Module, State) ->

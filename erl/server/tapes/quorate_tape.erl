@@ -35,7 +35,6 @@
 
 %% A block takes no further element once it has this many bytes.
 -define(BLOCK_FULL, 65536).
--define(LIMIT, 100).
 
 %% @doc Returns an empty tape.
 -spec new() -> tape().

@@ -19,6 +19,9 @@
 -define(BLOCK(Number, Position, Checksum, Entries),
         <<1, Number:32, Position:64, Checksum:32, Entries/binary>>).
 
+%% The default of the option `limit'.
+-define(LIMIT, 100).
+
 -define(IS_BOOKMARK(Term),
         (tuple_size(Term) =:= 2 andalso is_integer(element(1, Term)) andalso element(1, Term) >= 0
          andalso is_integer(element(2, Term)))).

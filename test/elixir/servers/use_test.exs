@@ -113,7 +113,7 @@ defmodule Quorate.UseTest do
   end
 
   # A further name could collide with a name in a user's module.
-  test "use Quorate.Server brings the names of 0.6.0" do
+  test "use Quorate.Server brings the names of 0.6.0, and read" do
     module = compile([@server, "def imports, do: __ENV__.functions ++ __ENV__.macros"])
 
     assert Enum.sort(module.__info__(:functions)) -- [handle_call: 3, imports: 0, init: 1] ==
@@ -121,6 +121,8 @@ defmodule Quorate.UseTest do
                [delete: 1, delete: 2, keys: 0, keys: 1, options: 0, peek: 1, peek: 2, peek!: 1] ++
                [
                  peek!: 2,
+                 read: 2,
+                 read: 3,
                  subscribe: 1,
                  subscribe: 2,
                  subscribe!: 1,

@@ -487,16 +487,14 @@ END
 }
 
 page_tapes() {
-    check_page 2 -- 'elixir '{chat,archive}
+    check_page 3 -- 'elixir '{chat,read,archive}
     cat >tapes.block <<END
 # iex -S mix
 defmodule Support.Archive, do: def(put!(_key, [{"hello", {1, _}} | _]), do: :ok)
 $(block 'elixir chat' | sed '$d')
 $(block 'elixir archive' | sed 's/^./  &/')
 end
-Support.Chat.call!(1, {:say, "hello"})
-Enum.to_list(Support.Chat.peek!(1).messages)
-# => ["hello"]
+$(block 'elixir read')
 Support.Chat.call!(1, :archive)
 # A moment later:
 Enum.to_list(Support.Chat.peek!(1).messages)
