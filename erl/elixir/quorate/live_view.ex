@@ -12,6 +12,7 @@ defmodule Quorate.LiveView do
   """
   @compile {:no_warn_undefined, [Phoenix.Component, Phoenix.LiveView]}
 
+  alias Quorate.LiveView.Tapes
   alias Quorate.Server
 
   @typedoc "The socket of a LiveView."
@@ -41,6 +42,11 @@ defmodule Quorate.LiveView do
     * `:replay`: a second assign, with a map from the name of each running task or job to the list
       of its kept events. After a gap the list stops growing. Each event makes the page render and
       send the whole list again, so prefer `:streams` for tokens.
+    * `:tapes`: LiveView streams for [tapes](tapes.md#in-a-liveview). With `[:messages]`, the state
+      has a tape under that key, and the view an excerpt of its end. `@streams.messages` begins with
+      that excerpt, gets each later element once, and loses those that are trimmed. Its items are
+      `%{id: position, element: element}`. It begins again with the excerpt after a revert or a
+      deletion, and if elements that the page has missed can't be read.
     * `:timeout`: for each read, in milliseconds (5,000)
 
   Raises a `Quorate.Error` if the view can't be read. It doesn't work in a LiveComponent, which gets
@@ -76,7 +82,7 @@ defmodule Quorate.LiveView do
         do: subscribe(socket, name, entry),
         else: Phoenix.Component.assign(socket, name, read(server, entry.timeout))
 
-    socket |> assign_runs(entry) |> fill_streams(entry)
+    socket |> assign_runs(entry) |> fill_streams(entry) |> Tapes.fill(name, entry)
   end
 
   @doc """
@@ -126,7 +132,7 @@ defmodule Quorate.LiveView do
       if kind in @of_runs and entries != [] do
         show_run(socket, server, Keyword.values(entries), notice)
       else
-        Enum.reduce(entries, socket, fn {name, _}, socket -> show(socket, name, notice) end)
+        Enum.reduce(entries, socket, &show(&2, &1, notice))
       end
 
     if entries == [] or Enum.any?(entries, fn {_, entry} -> kind in entry.forward end),
@@ -136,9 +142,13 @@ defmodule Quorate.LiveView do
 
   defp handle_info(_message, socket), do: {:cont, socket}
 
-  defp show(socket, name, {:changed, view}), do: Phoenix.Component.assign(socket, name, view)
-  defp show(socket, name, :deleted), do: assign_current(socket, name)
-  defp show(socket, _name, {:event, _}), do: socket
+  defp show(socket, {name, entry}, {:changed, view}),
+    do: socket |> Phoenix.Component.assign(name, view) |> Tapes.update(name, entry)
+
+  defp show(socket, {name, entry}, :deleted),
+    do: socket |> assign_current(name) |> Tapes.update(name, entry)
+
+  defp show(socket, _followed, {:event, _}), do: socket
 
   defp show_run(socket, server, entries, notice) do
     job = elem(notice, 1)
@@ -274,7 +284,7 @@ defmodule Quorate.LiveView do
 
   defp check(%{private: _, assigns: _} = socket, name, options)
        when is_atom(name) and is_list(options) do
-    defaults = [create: true, forward: [], replay: nil, streams: [], timeout: 5000]
+    defaults = [create: true, forward: [], replay: nil, streams: [], tapes: [], timeout: 5000]
     options = Keyword.validate!(options, defaults)
 
     if options[:replay] == name,
@@ -284,9 +294,10 @@ defmodule Quorate.LiveView do
       raise ArgumentError, "#{inspect(key)} is #{expected}, got: #{inspect(value)}"
     end
 
-    others = socket |> followed() |> Map.delete(name) |> Enum.flat_map(&elem(&1, 1).streams)
-    check_unique(for {stream, _job} <- options[:streams] ++ others, do: stream)
-    Map.new(options)
+    entry = Map.new(options)
+    entries = socket |> followed() |> Map.put(name, entry) |> Map.values()
+    check_unique(Enum.flat_map(entries, &(&1.tapes ++ Enum.map(&1.streams, fn {s, _} -> s end))))
+    entry
   end
 
   defp check(_socket, _name, _options),
@@ -294,7 +305,8 @@ defmodule Quorate.LiveView do
 
   defp check_unique(streams) do
     with [stream | _] <- streams -- Enum.uniq(streams) do
-      raise ArgumentError, "each job needs its own stream, but #{inspect(stream)} is used twice"
+      raise ArgumentError,
+            "each job or tape needs its own stream, but #{inspect(stream)} is used twice"
     end
   end
 
@@ -314,6 +326,11 @@ defmodule Quorate.LiveView do
 
     unless is_list(value) and Enum.all?(value, pair?),
       do: "a list of streams with the names of their jobs, such as [partial: :answer]"
+  end
+
+  defp expected(:tapes, value) do
+    unless is_list(value) and Enum.all?(value, &is_atom/1),
+      do: "a list of the fields that have tapes, such as [:messages]"
   end
 
   defp expected(:timeout, value) do

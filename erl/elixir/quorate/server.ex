@@ -375,7 +375,7 @@ defmodule Quorate.Server do
       or 4 MiB of that kind. For all servers together, the limit is 8 MiB of memory.
     * A view of 8 KiB or more travels to other nodes as a patch, so appending to a long transcript
       sends little more than the addition. Each change still costs CPU time for the whole view, and
-      each subscriber gets all of it.
+      each subscriber gets all of it. A [tape](tapes.md) avoids both.
 
   With `:replay`:
 

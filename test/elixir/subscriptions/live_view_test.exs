@@ -18,6 +18,9 @@ defmodule Phoenix.LiveView do
     do:
       update_in(socket.streams[name].items, &(Enum.reject(&1, fn i -> i.id == id end) ++ [item]))
 
+  def stream_delete(socket, name, %{id: id}),
+    do: update_in(socket.streams[name], &Map.update(&1, :deleted, [id], fn ids -> [id | ids] end))
+
   defp pending(socket, name), do: Map.get(socket.streams, name, %{reset?: false, items: []})
 
   def attach_hook(socket, id, :handle_info, hook) do
@@ -76,7 +79,81 @@ defmodule Quorate.LiveViewTest do
     end
   end
 
+  defmodule Ledger do
+    @moduledoc false
+    use Quorate.Server, history: true
+    alias Quorate.Tape
+    def init(_key), do: {:ok, %{lines: Tape.new()}}
+    def view(ledger), do: %{lines: Tape.last(ledger.lines, 3)}
+    def change(key, change), do: call!(key, change, request_id: true, timeout: 60_000)
+
+    def handle_call(changes, _from, %{lines: tape}) do
+      tape =
+        Enum.reduce(changes, tape, fn {name, arg}, tape -> apply(Tape, name, [tape, arg]) end)
+
+      {:reply, :ok, %{lines: tape}}
+    end
+  end
+
   @slow [timeout: 60_000]
+
+  test "a stream follows a tape through a gap, a crash, trims, reverts and a deletion" do
+    Ledger.change(1, append: Enum.to_list(1..5))
+    options = [tapes: [:lines]] ++ @slow
+    assert socket(nil) |> follow(:ledger, {Ledger, 1}, options) |> shown(:lines) == [3, 4, 5]
+    socket = socket() |> follow(:ledger, {Ledger, 1}, options) |> render()
+
+    # Returns the rendered socket, once it has been sent only these elements.
+    sent = fn socket, changes, elements ->
+      Ledger.change(1, changes)
+      {:halt, socket} = next(socket)
+      assert %{reset?: false, items: items} = socket.streams.lines
+      assert Enum.map(items, & &1.element) == Enum.to_list(elements)
+      render(socket)
+    end
+
+    socket = socket |> sent.([append: [6]], [6]) |> sent.([append: Enum.to_list(7..20)], 7..20)
+    crash!(Ledger, 1)
+    socket = sent.(socket, [append: [21]], [21])
+    assert shown(socket, :lines) == Enum.to_list(3..21)
+    socket = sent.(socket, [trim: 1], [])
+    assert shown(socket, :lines) == [21]
+
+    :ok = Quorate.Server.revert({Ledger, 1}, :previous)
+    socket = until(socket, &(shown(&1, :lines) == [19, 20, 21]))
+    socket = sent.(socket, [append: [:undone]], [:undone])
+    :ok = Quorate.Server.revert({Ledger, 1}, :previous)
+    Ledger.change(1, append: [22])
+    socket = until(socket, &(List.last(shown(&1, :lines)) == 22))
+    assert shown(socket, :lines) in [[20, 21, 22], [19, 20, 21, 22]]
+
+    # The page has missed elements that are trimmed by now.
+    Ledger.change(1, append: Enum.to_list(23..30), trim: 5)
+    socket = until(socket, &(shown(&1, :lines) == [28, 29, 30]))
+    :ok = Ledger.delete(1, @slow)
+    socket = until(socket, &(shown(&1, :lines) == []))
+    assert socket |> sent.([append: [:new]], [:new]) |> shown(:lines) == [:new]
+  end
+
+  test "a gap is never filled from another tape" do
+    Ledger.change(1, append: [1])
+    socket = socket() |> follow(:ledger, {Ledger, 1}, [tapes: [:lines]] ++ @slow) |> render()
+    Ledger.change(1, append: Enum.to_list(2..9))
+    :ok = Ledger.delete(1, @slow)
+    Ledger.change(1, append: [1 | List.duplicate(:other, 9)])
+    {:halt, socket} = next(socket)
+    assert shown(socket, :lines) == [7, 8, 9]
+    assert until(socket, &(:other in shown(&1, :lines))) |> shown(:lines) |> List.last() == :other
+  end
+
+  test "a tape needs an excerpt in the view, and its own stream" do
+    for {message, server, options} <- [
+          {~r/needs an excerpt in the view/, {Room, 1}, tapes: [:cards]},
+          {~r/:tapes is a list/, {Ledger, 1}, tapes: :lines},
+          {~r/used twice/, {Ledger, 1}, tapes: [:lines], streams: [lines: :job]}
+        ],
+        do: assert_raise(ArgumentError, message, fn -> follow(socket(), :a, server, options) end)
+  end
 
   test "a second assign has the kept events, from a late start to the saved answer" do
     Chat.call!(1, {:ask, self()}, @slow)
@@ -367,9 +444,11 @@ defmodule Quorate.LiveViewTest do
   # Applies the changes of the streams to `page`, as a browser does. An id is on a page only once.
   defp render(socket) do
     page =
-      Map.new(socket.streams, fn {name, %{reset?: reset?, items: items}} ->
+      Map.new(socket.streams, fn {name, %{reset?: reset?, items: items} = stream} ->
         before = if reset?, do: [], else: Map.get(socket.page, name, [])
-        {name, Enum.reduce(items, before, &List.keystore(&2, &1.id, 0, {&1.id, &1.events}))}
+        kept = Enum.reject(before, &(elem(&1, 0) in Map.get(stream, :deleted, [])))
+        content = &{&1.id, &1[:events] || [&1.element]}
+        {name, Enum.reduce(items, kept, &List.keystore(&2, &1.id, 0, content.(&1)))}
       end)
 
     streams = Map.new(page, fn {name, _} -> {name, %{reset?: false, items: []}} end)
