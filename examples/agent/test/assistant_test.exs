@@ -13,7 +13,7 @@ defmodule AssistantTest do
   test "an answer is saved with its tool calls, and charged" do
     :ok = Assistant.ask(1, "acme", "hello")
     await_tasks()
-    assert [%{status: :done, answer: "You said: hello ", tools: [_, _]}] = Chat.peek!(1).turns
+    assert [%{status: :done, answer: "You said: hello ", tools: [_, _]}] = turns(1)
     assert balance("acme") == {997, %{}}
   end
 
@@ -28,7 +28,7 @@ defmodule AssistantTest do
     assert Assistant.ask(1, "acme", "hello") == {:error, :answering}
     :ok = Assistant.stop(1)
     await_tasks()
-    assert [%{status: :stopped, answer: "You said: ", tools: [_, _]}] = Chat.peek!(1).turns
+    assert [%{status: :stopped, answer: "You said: ", tools: [_, _]}] = turns(1)
     assert balance("acme") == {998, %{}}
   end
 
@@ -37,8 +37,15 @@ defmodule AssistantTest do
     :ok = Assistant.stop(1)
     :ok = Assistant.ask(1, "acme", "hello")
     await_tasks()
-    assert [%{status: :stopped} = stopped, %{status: :done}] = Chat.peek!(1).turns
+    assert [%{status: :stopped} = stopped, %{status: :done}] = turns(1)
     assert balance("acme") == {997 - length(String.split(stopped.answer)), %{}}
+  end
+
+  test "a deletion during an answer frees the credit" do
+    start_answer(1, "acme")
+    :ok = Chat.delete(1)
+    await_tasks()
+    assert balance("acme") == {1000, %{}}
   end
 
   test "after a crash the finished steps are shown again, and are not repeated" do
@@ -66,16 +73,14 @@ defmodule AssistantTest do
     assert Enum.uniq(Task.await_many(asks, 60_000)) == [:ok]
 
     # The credit covers five answers, which hang until they are stopped.
-    for _ <- 1..19 do
-      assert_receive {:quorate_server, _, {:changed, %Chat{turns: [%{status: :no_credit}]}}}
-    end
+    for _ <- 1..19, do: assert_receive({:quorate_server, _, {:changed, %{current: nil}}})
 
     assert_receive {:quorate_server, {Chat, first}, {:started, :answer}}
     collect(first, [])
     Enum.each(1..24, &Assistant.stop/1)
     crash!(Account, "acme")
     await_tasks()
-    stopped = for chat <- 1..24, %{status: :stopped} = turn <- Chat.peek!(chat).turns, do: turn
+    stopped = for chat <- 1..24, %{status: :stopped} = turn <- turns(chat), do: turn
     tokens = Enum.flat_map(stopped, &String.split(&1.answer))
     assert length(stopped) == 5
     assert balance("acme") == {1000 - length(tokens), %{}}
@@ -92,10 +97,8 @@ defmodule AssistantTest do
     end
   end
 
-  defp balance(tenant) do
-    account = Account.peek!(tenant)
-    {account.credit, account.reserved}
-  end
+  defp turns(chat), do: Enum.to_list(Chat.peek!(chat).turns)
+  defp balance(tenant), do: then(Account.peek!(tenant), &{&1.credit, &1.reserved})
 
   defp start_answer(chat, tenant) do
     Assistant.watch(chat)

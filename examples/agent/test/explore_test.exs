@@ -41,7 +41,7 @@ defmodule Assistant.ExploreTest do
     Assistant.top_up("acme", 10)
     Assistant.ask(1, "acme", "two")
     await_tasks()
-    assert %{prompt: "two", status: :done} = List.last(Chat.peek!(1).turns)
+    assert %{prompt: "two", status: :done} = Enum.at(Chat.peek!(1).turns, -1)
   end
 
   defp ask_stop_ask(chat) do

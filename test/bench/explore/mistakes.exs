@@ -8,31 +8,30 @@ defmodule Mistakes do
 
   @mistakes [
     stale_grant: [
-      {"{:granted, number}, %{current: %{number: number} = turn}",
-       "{:granted, _}, %{current: %{} = turn}"}
+      {"{:granted, id}, %{current: %{id: id} = turn}", "{:granted, _}, %{current: %{} = turn}"}
     ],
     stale_refusal: [
-      {"{:refused, number}, %{current: %{number: number}}", "{:refused, _}, %{current: %{}}"}
+      {"{:refused, id}, %{current: %{id: id}}", "{:refused, _}, %{current: %{}}"}
     ],
-    no_late_clause: [{"def handle_cast({_verdict, _number}, chat), do: {:noreply, chat}", ""}],
+    no_late_clause: [{"def handle_cast({_verdict, _id}, chat), do: {:noreply, chat}", ""}],
     no_key: [{"fn key -> Mock.run_tool(call, key)", "fn -> Mock.run_tool(call, make_ref())"}],
     task_for_job: [
       {@settle,
-       "settle = {:async, {:settle, turn.number}, fn -> Account.cast(turn.tenant, {:settle, chat.key, length(tokens)}) end}"},
+       "settle = {:async, {:settle, turn.id}, fn -> Account.cast(turn.tenant, {:settle, chat.key, length(tokens)}) end}"},
       {"def handle_async(:answer, {:ok,",
        "def handle_async({:settle, _}, _, chat), do: {:noreply, chat}\ndef handle_async(:answer, {:ok,"}
     ],
     charge_in_job: [
-      {"[turn.prompt]}", "[turn.prompt, turn.tenant]}"},
-      {"def answer(prompt) do",
+      {":answer, []}", ":answer, [turn.tenant]}"},
+      {"def answer do",
        """
-       def answer(prompt, tenant) do
-         events = answer(prompt)
+       def answer(tenant) do
+         events = answer()
          Account.call!(tenant, {:top_up, -Enum.count(events, &match?({:token, _}, &1))})
          events
        end
 
-       def answer(prompt) do
+       def answer do
        """},
       {"chat.key, length(tokens)}", "chat.key, if(status == :done, do: 0, else: length(tokens))}"}
     ]

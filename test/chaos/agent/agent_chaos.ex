@@ -65,6 +65,7 @@ defmodule AgentChaos do
     others = Nodes.all() -- [victim]
     callers = Callers.start(id, &move(&1, victim))
     orders = Orders.start(id)
+    tapes = AgentChaos.Tapes.start(id, others, &move(&1, victim))
     digests = Enum.map(tenants, &schedule_digest(&1, victim))
     Nodes.call(victim, Quorate, :sleep, [id(Account, hd(tenants))])
     struck = for {chat, %{node: ^victim}} <- held, do: chat
@@ -79,6 +80,7 @@ defmodule AgentChaos do
     details = %{name: fault, at: at, victim: victim, limiter: limiter, node: hd(others)}
     check(id, fault, Limits.finish(id, details))
     check(id, fault, Orders.finish(id, orders))
+    check(id, fault, AgentChaos.Tapes.finish(id, tapes, fault))
     check(id, fault, Callers.finish(id, callers, hd(others)))
     check(id, fault, Retries.finish(id, operator, hd(others)))
     check(id, fault, AgentChaos.Timelines.check(id, orders, hd(others)))
@@ -101,7 +103,7 @@ defmodule AgentChaos do
 
     Ledger.await("the verdicts of the accounts", fn ->
       held = held(id)
-      for chat <- keys, not is_map_key(held, chat), peek(Chat, chat).turns == [], do: chat
+      for chat <- keys, not is_map_key(held, chat), Enum.empty?(peek(Chat, chat).turns), do: chat
     end)
 
     held = held(id)
@@ -186,7 +188,10 @@ defmodule AgentChaos do
     end
   end
 
-  defp struck_ids(round), do: Enum.map(round.struck, &id(Chat, &1)) ++ Callers.ids(round.id)
+  defp struck_ids(round),
+    do:
+      Enum.map(round.struck, &id(Chat, &1)) ++
+        Callers.ids(round.id) ++ AgentChaos.Tapes.ids(round.id)
 
   defp await_new_runs(%{id: id, struck: struck, held: before}) do
     Ledger.await("new runs", fn ->
@@ -217,7 +222,7 @@ defmodule AgentChaos do
     # A server cancels a job just after its reply, so only the second reply proves the job's end.
     for _ <- 1..2, do: :ok = Nodes.call(node, Assistant, :stop, [chat])
     Ledger.release(id)
-    [turn] = peek(Chat, chat, node).turns
+    [turn] = Enum.to_list(peek(Chat, chat, node).turns)
     kept = length(turn.tools) + length(String.split(turn.answer))
     if kept != count, do: check(id, fault, ["the stop of #{chat} kept #{kept} of #{count}"])
 
@@ -295,7 +300,7 @@ defmodule AgentChaos do
       "#{fault}: #{length(runs)} runs for #{@answers} answers, " <>
         "#{map_size(Check.notices(entries))} pages, #{length(gaps)} with a gap, " <>
         "#{Limits.summary(id)}, #{Orders.summary(id)}, #{Retries.summary(id)}, " <>
-        "#{div(Ledger.now() - began, 1000)} s"
+        "#{AgentChaos.Tapes.summary(id)}, #{div(Ledger.now() - began, 1000)} s"
     )
   end
 

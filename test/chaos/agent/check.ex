@@ -262,9 +262,9 @@ defmodule AgentChaos.Check do
   defp take({:kept, :answer, events}, %{open: true} = page),
     do: Enum.reduce(events, page, &if(&2.wrong, do: &2, else: add(position(&1), &2)))
 
-  defp take({:changed, %{turns: []}}, page), do: page
+  defp take({:changed, %{turns: %{elements: []}}}, page), do: page
 
-  defp take({:changed, %{turns: [turn]}}, page) do
+  defp take({:changed, %{turns: %{elements: [turn]}}}, page) do
     tokens = for token <- String.split(turn.answer), do: position({:token, token})
     %{page | saved: List.last(tokens, {nil, length(turn.tools)})}
   end

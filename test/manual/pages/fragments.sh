@@ -375,7 +375,7 @@ defmodule Assistant.Repo do
   def query!(_sql, _row, _options), do: :ok
 end
 $(page=$top/docs/start/phoenix.md block 'elixir model')
-$(page=$top/docs/start/phoenix.md block 'elixir chat' | sed '/The next page replaces both/,$d')
+$(page=$top/docs/start/phoenix.md block 'elixir chat' | sed '/The next page replaces both/,$d; s/on_failure: :keep/&, handle_delete: true/')
 $(block 'elixir paying' | sed 's/^./  &/')
 end
 $(block 'elixir account')
@@ -385,6 +385,12 @@ for tenant <- ["demo", "poor"], do: Assistant.Chat.ask(tenant, tenant, "hello")
 # A moment later:
 {Assistant.Account.peek!("demo"), for(turn <- Assistant.Chat.peek!("poor").turns, do: turn.status)}
 # => {%{credit: 9997}, [:no_credit]}
+Assistant.Chat.ask("gone", "demo", "hmm")
+Assistant.Chat.delete("gone")
+Quorate.Server.await_work()
+{:ok, %{pid: account}} = Quorate.sandbox(Quorate.Server.id({Assistant.Account, "demo"}))
+:sys.get_state(account)
+# => %{credit: 9997, reserved: %{}}
 Assistant.Account.cast("poor", {:settle, "a chat of the first page", 4})
 Assistant.Account.top_up("poor", 1, "a cent")
 Assistant.Account.peek!("poor")
