@@ -164,7 +164,14 @@ defmodule Quorate.MixProject do
     [
       Servers: [Quorate.Server],
       "For callers": [Quorate.Error, Quorate.LiveView],
-      "For callbacks": [Quorate.Ecto, Quorate.Projection, Quorate.View],
+      "For callbacks": [
+        Quorate.Ecto,
+        Quorate.Projection,
+        Quorate.Server.Optional,
+        Quorate.Tape,
+        Quorate.Tape.Excerpt,
+        Quorate.View
+      ],
       "For operators": [
         Quorate.ConfigSync,
         Quorate.Dashboard,
@@ -203,9 +210,9 @@ defmodule Quorate.MixProject do
   defp groups_for_docs do
     servers = [
       Calling: ~w(call call! cast delete id request_id outcome format_error)a,
-      Reading: ~w(peek peek! keys stream next subscribe subscribe! unsubscribe)a,
+      Reading: ~w(peek peek! read keys stream next subscribe subscribe! unsubscribe)a,
       "In a callback": ~w(ended_job ended_steps idempotency_key job_info kept_events now)a,
-      "In a job": ~w(job step await sleep snooze publish stopping? is_stopping)a,
+      "In a job": ~w(job state step await sleep snooze publish stopping? is_stopping)a,
       "For operators: jobs": ~w(jobs retry_jobs fail_jobs discard_jobs work held_work release_work
            discard_work reset_request_horizon limit set_limit reset_limit pause_limit
            resume_limit)a,

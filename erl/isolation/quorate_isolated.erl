@@ -119,6 +119,7 @@ init(Parent, #{start := Start} = Child, #{isolation := Policy} = Options, Contex
                             ok = proc_lib:init_ack({error, Reason}),
                             exit(normal)
                     end,
+    _ = code:ensure_loaded(quorate_tape), % a reply or a view may have the atoms of an excerpt
     {Store, Server} = quorate_isolated_store:new(Child, Context),
     Order = Server#{child => Child, settings => quorate_setting_values:live(),
                     health_window => quorate_health_config:window_ms(),
@@ -258,8 +259,8 @@ is_server(#proxy{start = {Module, _, _}}) -> Module =:= quorate_server.
 
 %% The Logger metadata of a server's caller is not for the inside, nor is the pid of a tree's.
 without_caller({'$quorate_server' = Tag, Body, #{} = Meta}) ->
-    {Tag, Body, maps:with([module, id, call, await, has_run, keep_for, idempotent, timeout, create],
-                          Meta)};
+    {Tag, Body, maps:with([module, id, call, await, has_run, keep_for, idempotent, timeout, create,
+                           force], Meta)};
 without_caller({'$quorate_tree' = Tag, {relayed, _, Mail}, IsSaved, Ms}) ->
     {Tag, {relayed, unknown, Mail}, IsSaved, Ms};
 without_caller(Request) ->

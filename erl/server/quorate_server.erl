@@ -38,7 +38,7 @@
 -export([call/2, call/3, cast/2, cast/3, delete/1, delete/2, keys/1, keys/2]).
 -export([subscribe/1, subscribe/2, unsubscribe/1, publish/1, publish/2, kept_events/1, peek/1,
          peek/2]).
--export([stream/1, stream/2, next/1]).
+-export([read/2, read/3, stream/1, stream/2, next/1]).
 -export([update_all/2, update_all/3, versions/1, upgrade/1, upgrade/2]).
 -export([held_work/2]).
 -export([history/1, state_at/2, revert/2, revert/3, timers/1, now/0]).
@@ -46,7 +46,7 @@
          reproject/1, await_work/2, reset_request_horizon/1]).
 -export([jobs/1, jobs/2, retry_jobs/1, retry_jobs/2, fail_jobs/1, fail_jobs/2, discard_jobs/1,
          discard_jobs/2]).
--export([step/2, step/3, is_stopping/0, snooze/1, limit/1, set_limit/2, reset_limit/1]).
+-export([state/0, step/2, step/3, is_stopping/0, snooze/1, limit/1, set_limit/2, reset_limit/1]).
 -export([timeline/1, timeline/2, ended_steps/0]).
 -export([pause_limit/1, resume_limit/1]).
 -export([await/1, await/2, sleep/2, job_info/1, ended_job/0, idempotency_key/2]).
@@ -74,6 +74,7 @@
 -type key() :: binary() | string() | integer().
 %% `42' and `<<"42">>' are the same key. Callbacks and {@link keys/1} get a binary.
 -type options() :: #{name => atom() | binary() | string(), vsn => non_neg_integer(),
+                     save_as => non_neg_integer(),
                      sleep_after => pos_integer() | infinity, max_queue => pos_integer(),
                      keep_request_ids => pos_integer(), max_request_ids => pos_integer(),
                      max_long_request_ids => pos_integer(),
@@ -84,7 +85,7 @@
                      isolation => quorate:policy(), project => boolean(),
                      project_concurrency => pos_integer(), app => atom(),
                      on_failure => keep | handle_async, delete_waits_for => jobs | nothing,
-                     timeline => boolean(),
+                     timeline => boolean(), handle_delete => boolean(),
                      history => quorate:history_limits(), delete_after => pos_integer() | infinity}.
 %% The module's documentation has a table of all options.
 -type call_options() :: #{timeout => timeout(), request_id => true | request_id(),
@@ -160,6 +161,7 @@
                                    same | {ok, term()} | {ok, term(), [action()]} | delete).
 -type update_options() :: quorate:opts(#{dry_run => boolean(), concurrency => 1..1024,
                                          'after' => key() | undefined, timeout => timeout(),
+                                         prefix => binary() | string(),
                                          max_failures => pos_integer() | infinity,
                                          progress => fun((update_report()) -> term())}).
 -type update_report() :: #{same := non_neg_integer(), changed := non_neg_integer(),
@@ -230,10 +232,12 @@
 -callback handle_timer(Name :: term(), Payload :: term(), State) -> result(State).
 -callback handle_undelivered(To :: {module(), binary()}, Message :: term(), Reason :: term(),
                              State) -> result(State).
+-callback handle_delete(request | idle, State :: term()) -> [action()].
 -callback save(State :: term()) -> Saved :: term().
 -callback load(Vsn :: non_neg_integer(), Saved :: term()) -> State :: term().
+-callback dump(SaveAs :: non_neg_integer(), State :: term()) -> Saved :: term().
 
--optional_callbacks([view/1]).
+-optional_callbacks([view/1, dump/2, handle_delete/2]).
 -optional_callbacks([options/0, resume/2, handle_cast/2, handle_info/2, handle_async/3,
                      handle_timer/3, save/1, load/2]).
 -optional_callbacks([handle_undelivered/4]).
@@ -268,8 +272,9 @@ cast(Server, Request, Options) ->
 -spec delete(server()) -> ok | {error, reason()}.
 delete(Server) -> delete(Server, #{}).
 
-%% @doc Deletes the state of a server, if it has one. The next call starts from `init/1'.
--spec delete(server(), timeout() | quorate:opts(#{timeout => timeout()})) ->
+%% @doc Deletes the state of a server, if it has one. The next call starts from `init/1'. It fails
+%% if `handle_delete/2' does; `force' skips that callback.
+-spec delete(server(), timeout() | quorate:opts(#{timeout => timeout(), force => boolean()})) ->
           ok | {error, reason()}.
 delete(Server, Options) ->
     only_outside(delete, fun() -> quorate_server_client:delete(Server, Options) end).
@@ -279,8 +284,9 @@ delete(Server, Options) ->
 keys(Module) -> keys(Module, #{}).
 
 %% @doc Lists the keys that have a saved state, sorted as binaries, without waking any server:
-%% all of them, or at most `limit', only those after the key `after'.
--spec keys(module(), #{limit => pos_integer(), 'after' => key()} | [{atom(), term()}]) ->
+%% all of them, or at most `limit', only those after the key `after', and with the `prefix'.
+-spec keys(module(), quorate:opts(#{limit => pos_integer(), 'after' => key(),
+                                    prefix => binary() | string()})) ->
           {ok, [binary()]} | {error, reason()}.
 keys(Module, Options) -> only_outside(keys, fun() -> quorate_server_keys:list(Module, Options) end).
 
@@ -331,13 +337,28 @@ peek(Server) -> peek(Server, #{}).
           {ok, View :: term()} | {error, reason()}.
 peek(Server, Options) -> only_outside(peek, fun() -> quorate_server_view:peek(Server, Options) end).
 
+%% @equiv read(Server, Field, #{})
+-spec read(server(), Field :: term()) ->
+          {ok, quorate_tape:excerpt()} | {error, quorate_tape:read_error() | reason()}.
+read(Server, Field) -> read(Server, Field, #{}).
+
+%% @doc Returns a range of the tape under this key of a server's state, as {@link
+%% quorate_tape:read/2} does. Like {@link peek/2}, it doesn't wake the server.
+-spec read(server(), Field :: term(),
+           quorate:opts(#{'after' => quorate_tape:place(), before => quorate_tape:place(),
+                          limit => pos_integer(), timeout => timeout()})) ->
+          {ok, quorate_tape:excerpt()} | {error, quorate_tape:read_error() | reason()}.
+read(Server, Field, Options) ->
+    only_outside(read, fun() -> quorate_server_tape_read:read(Server, Field, Options) end).
+
 %% @equiv stream(Module, #{})
 -spec stream(module()) -> {ok, stream()} | {error, reason()}.
 stream(Module) -> stream(Module, #{}).
 
 %% @doc Returns an iterator for {@link next/1} over the keys that have a saved state, sorted as
-%% binaries, and beginning after the key `after'. It needs no cleanup.
--spec stream(module(), quorate:opts(#{'after' => key()})) -> {ok, stream()} | {error, reason()}.
+%% binaries. `after' and `prefix' are as for {@link keys/2}. It needs no cleanup.
+-spec stream(module(), quorate:opts(#{'after' => key(), prefix => binary() | string()})) ->
+          {ok, stream()} | {error, reason()}.
 stream(Module, Options) ->
     only_outside(stream, fun() -> quorate_server_stream:new(Module, Options) end).
 
@@ -372,8 +393,8 @@ versions(Module) -> only_outside(versions, fun() -> quorate_server_update:versio
 -spec upgrade(module()) -> {ok, update_report()} | {error, update_error()}.
 upgrade(Module) -> upgrade(Module, #{}).
 
-%% @doc Saves each state of an older `vsn' under the current `vsn'. Options and results are those of
-%% {@link update_all/3}. Histories and backups keep their old states.
+%% @doc Saves each state of an older `vsn' under the current `vsn', or under `save_as'. Options
+%% and results are those of {@link update_all/3}. Histories and backups keep their old states.
 -spec upgrade(module(), update_options()) -> {ok, update_report()} | {error, update_error()}.
 upgrade(Module, Options) ->
     only_outside(upgrade, fun() -> quorate_server_update:upgrade(Module, Options) end).
@@ -462,6 +483,11 @@ timers(Server) -> with_id(Server, fun quorate:timers/1).
 %% `attempt' only after a failure.
 -spec job() -> job() | undefined.
 job() -> quorate_server_in_job:job().
+
+%% @doc In a job and the processes that it has spawned: returns the current state of its server,
+%% once that is saved. A repeated run may get a later state. Elsewhere it raises `not_in_job'.
+-spec state() -> State :: term().
+state() -> quorate_server_in_job:state().
 
 %% @doc In a job and the processes that it has spawned: calls the function, and saves its result
 %% under this name. Later runs of the job get that result without the call. The function may take

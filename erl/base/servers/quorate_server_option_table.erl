@@ -22,6 +22,10 @@
 rows(server) ->
     [{vsn, #{type => {integer, 0, infinity}, default => 1, expected => "an integer of 0 or more",
          meaning => "the [version of the state](changing-servers.md#a-new-shape-of-the-state)"}},
+     {save_as, #{type => {integer, 0, infinity},
+         expected => "a number below :vsn, in a module with dump/2 and load/2",
+         meaning => "an older `vsn` under which states are saved, so that a deployment [can be "
+             "undone](changing-servers.md#a-new-shape-of-the-state)"}},
      {sleep_after, #{type => custom, for => sandbox, default => 300000,
          expected => "at least 100 milliseconds, or :infinity",
          meaning => "how long a server is idle before it sleeps, or `:infinity`"}},
@@ -33,6 +37,10 @@ rows(server) ->
          expected => ":jobs or :nothing",
          meaning => "what [postpones](timers.md#deleting-idle-servers) `delete_after`: all "
              "`:jobs`, or `:nothing`"}},
+     {handle_delete, #{type => boolean, off => false,
+         expected => "a boolean; true needs handle_delete/2",
+         meaning => "calls `handle_delete/2` [before a "
+             "deletion](servers.md#stopping-and-deleting-with-actions)"}},
      {on_failure, #{type => {one_of, [keep, handle_async]}, implied => handle_async,
          expected => ":keep or :handle_async",
          meaning => "the default for its jobs. With `:keep`, a job that gives up [stays, and can "
@@ -168,6 +176,9 @@ rows(other) ->
      %% Of keys/2, stream/2 and revert/3, whose documentation has them.
      {limit, #{type => positive}},
      {'after', #{type => custom, expected => "a key, or for jobs the :next of a result"}},
+     {prefix, #{type => custom, expected => "the beginning of keys, as a non-empty string"}},
+     %% Of delete/2.
+     {force, #{type => boolean}},
      %% Of held_work/2, release_work/2 and discard_work/2.
      {kind, #{type => custom, expected => ":job, :message or :projection"}},
      %% Of jobs/2 and the actions on jobs.

@@ -40,9 +40,9 @@ defmodule Quorate.Server do
 
   `use Quorate.Server` defines `call/2,3`, `call!/2,3`, `cast/2,3`, `delete/1,2` and `keys/0,1`.
   They are the functions of this module with a key in place of `{module, key}`, and can be
-  overridden. It also defines `subscribe/1,2`, `subscribe!/1,2`, `unsubscribe/1`, `peek/1,2` and
-  `peek!/1,2`, each unless the module has its own. A key is a string or an integer; `42` and `"42"`
-  are the same key.
+  overridden. It also defines `subscribe/1,2`, `subscribe!/1,2`, `unsubscribe/1`, `peek/1,2`,
+  `peek!/1,2` and `read/2,3`, each unless the module has its own. A key is a string or an integer;
+  `42` and `"42"` are the same key.
 
   A module that calls an imported function with one of these names, such as `cast/3` of
   `Ecto.Changeset`, doesn't get that function. It still has the others, and can call
@@ -191,12 +191,19 @@ defmodule Quorate.Server do
     handle_continue: "Use resume/2, or return the action {:async, name, fun}."
   }
 
+  # A module gets the behaviour of these callbacks only if it marks them with @impl.
+  @marked %{
+    {:view, 1} => Quorate.View,
+    {:dump, 2} => Quorate.Server.Optional,
+    {:handle_delete, 2} => Quorate.Server.Optional
+  }
+
   @generated [call: 2, call: 3, call!: 2, call!: 3, cast: 2, cast: 3] ++
                [delete: 1, delete: 2, keys: 0, keys: 1, options: 0]
   # Many modules have these names already, also as macros, or from another `use`. So they are only
   # defined at the end of the module.
   @late [subscribe: 1, subscribe: 2, subscribe!: 1, subscribe!: 2, unsubscribe: 1] ++
-          [peek: 1, peek: 2, peek!: 1, peek!: 2]
+          [peek: 1, peek: 2, peek!: 1, peek!: 2, read: 2, read: 3]
 
   defmacro __using__(options) do
     check_literals(options)
@@ -261,12 +268,17 @@ defmodule Quorate.Server do
     IO.warn("Quorate.Server never calls #{name}/2. #{@unused[name]}", Macro.Env.stacktrace(env))
   end
 
-  def __on_definition__(%{module: module}, :def, :view, [_], _guards, _body) do
-    if Module.get_attribute(module, :impl) in [true, __MODULE__, Quorate.View] and
-         not Enum.any?(Module.get_attribute(module, :behaviour), &has_view?/1) do
-      Module.put_attribute(module, :behaviour, Quorate.View)
+  def __on_definition__(%{module: module}, :def, name, arguments, _guards, _body)
+      when is_map_key(@marked, {name, length(arguments)}) do
+    callback = {name, length(arguments)}
+    own = @marked[callback]
+    behaviours = Module.get_attribute(module, :behaviour)
+
+    if Module.get_attribute(module, :impl) in [true, __MODULE__, own] and
+         not Enum.any?(behaviours -- [own], &has_callback?(&1, callback)) do
+      unless own in behaviours, do: Module.put_attribute(module, :behaviour, own)
       Module.delete_attribute(module, :impl)
-      Module.put_attribute(module, :impl, Quorate.View)
+      Module.put_attribute(module, :impl, own)
     end
 
     :ok
@@ -324,8 +336,8 @@ defmodule Quorate.Server do
     do: server |> check_key() |> :quorate_server.cast(request, options) |> checked(server)
 
   @doc """
-  Deletes the state of a server, if it has one. The next call starts from `c:init/1`. The option
-  is `:timeout`.
+  Deletes the state of a server, if it has one. The next call starts from `c:init/1`. The options
+  are `:timeout`, and `force: true`, which skips `c:Quorate.Server.Optional.handle_delete/2`.
   """
   @spec delete(server(), timeout() | keyword()) :: :ok | {:error, reason()}
   def delete(server, options \\ []),
@@ -334,8 +346,9 @@ defmodule Quorate.Server do
   @doc """
   Lists the keys that have a saved state, as sorted strings, without waking any server.
 
-  Options: at most `:limit` keys, only those after the key `:after`. The cost of such a page doesn't
-  depend on the number of keys. For job limits, see `limit/1`.
+  Options: at most `:limit` keys, only those after the key `:after`, and only those that begin with
+  `:prefix`, such as `"acme/"`. The cost of such a page doesn't depend on the number of keys. For
+  job limits, see `limit/1`.
   """
   @spec keys(module(), keyword()) :: {:ok, [String.t()]} | {:error, reason()}
   def keys(module, options \\ []),
@@ -362,7 +375,7 @@ defmodule Quorate.Server do
       or 4 MiB of that kind. For all servers together, the limit is 8 MiB of memory.
     * A view of 8 KiB or more travels to other nodes as a patch, so appending to a long transcript
       sends little more than the addition. Each change still costs CPU time for the whole view, and
-      each subscriber gets all of it.
+      each subscriber gets all of it. A [tape](tapes.md) avoids both.
 
   With `:replay`:
 
@@ -468,9 +481,22 @@ defmodule Quorate.Server do
   def peek!(server, options \\ []), do: server |> peek(options) |> ok!(server)
 
   @doc """
+  Returns a range of the [tape](tapes.md) in this field of a server's state. It takes `:timeout`,
+  and has the options and errors of `Quorate.Tape.read/2`.
+
+  Like `peek/2`, it sees every acknowledged write, doesn't wake the server or renew `:delete_after`,
+  and returns `:not_found` or `:isolated`. A running server answers from memory. For a sleeping or
+  busy server, the caller loads the whole state.
+  """
+  @spec read(server(), term(), keyword()) ::
+          {:ok, Quorate.Tape.excerpt()} | {:error, {:trimmed, pos_integer()} | :reset | reason()}
+  def read(server, field, options \\ []),
+    do: server |> check_key() |> :quorate_server.read(field, options) |> checked(server)
+
+  @doc """
   Returns a lazy stream of `{key, view}`, read as by `peek/2`, in the order of `keys/2`.
 
-  It begins after the key `:after`, and raises a `Quorate.Error` for a key that can't be read.
+  It takes `:after` and `:prefix`, and raises a `Quorate.Error` for a key that can't be read.
   For a module with `:isolation` the result is `{:error, :isolated}`. To stream a job's events
   instead, see `:streams` in `Quorate.LiveView.follow/4`.
   """
@@ -528,6 +554,7 @@ defmodule Quorate.Server do
     * `:concurrency` - how many keys are handled at a time, up to 1,024. Lower it to spare a busy
       cluster, or if states are large: the calling node holds this many states. The default is 32.
     * `:after` - begins after this key. Keys are sorted as strings.
+    * `:prefix` - handles only the keys that begin with this string.
     * `:timeout` - how long your code may take for one state. A server handles no calls while the
       function runs on its state. The default is 5,000.
     * `:max_failures` - the update stops once this many keys have failed, or never with `:infinity`.
@@ -597,8 +624,9 @@ defmodule Quorate.Server do
   def versions(module), do: module |> :quorate_server.versions() |> checked({module, nil})
 
   @doc """
-  Saves each state of an older `:vsn` under the current `:vsn`. Options and results are those of
-  `update_all/3`. Histories and backups keep their old states, which still need `c:load/2`.
+  Saves each state of an older `:vsn` under the current `:vsn`, or under `:save_as`. Options and
+  results are those of `update_all/3`. Histories and backups keep their old states, which still need
+  `c:load/2`.
 
   It wakes only the servers with old states.
   """
@@ -711,6 +739,16 @@ defmodule Quorate.Server do
   """
   @spec job() :: :quorate_server.job() | nil
   def job, do: with(:undefined <- :quorate_server.job(), do: nil)
+
+  @doc """
+  In a job and its tasks: returns the current state of its server, once that is saved. Unlike a copy
+  in the job's arguments, it costs no write.
+
+  The server keeps handling calls, so a repeated run may get a later state. Where that matters, put
+  the turn's number in the arguments, or read the state in a `step/2`.
+  """
+  @spec state() :: state()
+  defdelegate state(), to: :quorate_server
 
   @doc """
   In a job and its tasks: calls the function, and saves its result under this name. Later runs of
@@ -1245,10 +1283,10 @@ defmodule Quorate.Server do
   @spec request_id() :: String.t()
   defdelegate request_id(), to: :quorate_server
 
-  defp has_view?(behaviour) do
+  defp has_callback?(behaviour, callback) do
     match?({:module, _}, Code.ensure_compiled(behaviour)) and
       function_exported?(behaviour, :behaviour_info, 1) and
-      {:view, 1} in behaviour.behaviour_info(:callbacks)
+      callback in behaviour.behaviour_info(:callbacks)
   end
 
   # Any other value may differ at run time.

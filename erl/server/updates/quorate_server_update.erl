@@ -55,7 +55,7 @@ is_callable(Function) ->
 prepare(Name, Module, Given) when is_atom(Module) ->
     Implied = maps:with([dry_run, concurrency, timeout, max_failures],
                         quorate_server_option_table:column(other, implied)),
-    Defaults = Implied#{'after' => undefined, progress => fun(_) -> ok end},
+    Defaults = Implied#{'after' => undefined, prefix => all, progress => fun(_) -> ok end},
     case {quorate_server_options:with_defaults(Given, Defaults), quorate_server_view:vsn(Module)} of
         {{ok, Options}, {ok, Vsn}} ->
             options(maps:to_list(Options), #{name => Name, vsn => Vsn, check => fun() -> ok end});
@@ -75,6 +75,7 @@ options([{Key, Given} | Rest], Options) ->
 
 option('after', None) when None =:= nil; None =:= undefined -> {ok, undefined};
 option('after', Key) -> quorate_server_options:key(Key);
+option(prefix, Text) -> quorate_server_keys:key_prefix(Text);
 option(progress, Fun) when not is_function(Fun, 1) -> error;
 option(Key, Value) ->
     #{type := Type} = quorate_server_option_table:find(other, Key),
@@ -127,8 +128,9 @@ ending({error, {stopped, Why, #{last := Last} = Report}}) ->
 
 sweep(Module, Change, Options) ->
     Plan = (maps:with([vsn, timeout, dry_run], Options))#{change => Change},
-    quorate_server_sweep:run(Module, fun(Address, Stored) -> visit(Address, Stored, Plan) end,
-                             #{same => 0, changed => 0}, Options).
+    {ok, OfModule} = quorate_server_options:read(Module),
+    Visit = fun(Address, Stored) -> visit(Address, Stored, OfModule, Plan) end,
+    quorate_server_sweep:run(Module, Visit, #{same => 0, changed => 0}, Options).
 
 unreadable(#{failed := [{Key, Reason} | _]}) -> {error, {unreadable, Key, Reason}}.
 
@@ -140,22 +142,25 @@ saved_vsn(#{value := {ok, Value}}) ->
         error -> {error, unsupported}
     end.
 
-visit(Address, Stored, #{change := Change, vsn := Vsn, timeout := Ms} = Plan) ->
-    case Change =:= upgrade andalso saved_vsn(Stored) =:= {ok, Vsn} of
-        true ->
+visit(Address, Stored, Options, #{change := Change, vsn := Vsn, timeout := Ms} = Plan) ->
+    Written = quorate_server_dump:written(Options),
+    case saved_vsn(Stored) of
+        {ok, Saved} when Change =:= upgrade, Saved >= Written, Saved =< Vsn ->
             {ok, same};
-        false ->
+        _ ->
             _ = process_flag(trap_exit, true),
-            case quorate_server_change:within(Ms, fun() -> preview(Address, Stored, Plan) end) of
+            Preview = fun() -> preview(Address, Stored, Options, Plan) end,
+            case quorate_server_change:within(Ms, Preview) of
                 needs_change -> change(Address, Plan);
                 Outcome -> Outcome
             end
     end.
 
-preview(Address, #{value := Value}, #{change := Change, vsn := Vsn, dry_run := IsDry}) ->
-    case quorate_server_view:load(Address, Vsn, Value) of
+preview(Address, Stored, Options, #{change := Change, vsn := Vsn, dry_run := IsDry}) ->
+    case quorate_server_view:load(Address, Vsn, map_get(value, Stored)) of
         {ok, State} ->
-            case quorate_server_change:decide(Change, Address, Vsn, State) of
+            {ok, Saved} = saved_vsn(Stored),
+            case quorate_server_change:decide(Change, Address, Options, Saved, State) of
                 same -> {ok, same};
                 {error, Reason} -> {error, Reason};
                 _ when not IsDry -> needs_change;

@@ -375,7 +375,7 @@ defmodule Assistant.Repo do
   def query!(_sql, _row, _options), do: :ok
 end
 $(page=$top/docs/start/phoenix.md block 'elixir model')
-$(page=$top/docs/start/phoenix.md block 'elixir chat' | sed '/The next page replaces both/,$d')
+$(page=$top/docs/start/phoenix.md block 'elixir chat' | sed '/The next page replaces both/,$d; s/on_failure: :keep/&, handle_delete: true/')
 $(block 'elixir paying' | sed 's/^./  &/')
 end
 $(block 'elixir account')
@@ -385,6 +385,12 @@ for tenant <- ["demo", "poor"], do: Assistant.Chat.ask(tenant, tenant, "hello")
 # A moment later:
 {Assistant.Account.peek!("demo"), for(turn <- Assistant.Chat.peek!("poor").turns, do: turn.status)}
 # => {%{credit: 9997}, [:no_credit]}
+Assistant.Chat.ask("gone", "demo", "hmm")
+Assistant.Chat.delete("gone")
+Quorate.Server.await_work()
+{:ok, %{pid: account}} = Quorate.sandbox(Quorate.Server.id({Assistant.Account, "demo"}))
+:sys.get_state(account)
+# => %{credit: 9997, reserved: %{}}
 Assistant.Account.cast("poor", {:settle, "a chat of the first page", 4})
 Assistant.Account.top_up("poor", 1, "a cent")
 Assistant.Account.peek!("poor")
@@ -449,6 +455,11 @@ for _ <- 1..2, do: Shop.Before.call!(1, :apples)
 $(block 'elixir counts' | sed 's/Shop.Cart/Shop.Counts/')
 Shop.Counts.peek!(1)
 # => %{apples: 2}
+Shop.Counts.call!(2, {:add, :figs})
+{Shop.Before.peek!(2), Shop.Counts.delete(2)}
+# => {[:figs], :ok}
+Code.put_compiler_option(:ignore_module_conflict, true)
+$(block 'elixir counts' | sed 's/Shop.Cart/Shop.Counts/; s/, save_as: 1//; /def dump/d')
 $(block 'elixir upgrade' | sed 's/Shop.Cart/Shop.Counts/')
 defmodule Shop.Cached do
   use Quorate.Server
@@ -479,6 +490,23 @@ Split.Account.peek("demo")
 # => {:ok, %{credit: 70}}
 END
     run_elixir changing-servers-split split.block
+}
+
+page_tapes() {
+    check_page 3 -- 'elixir '{chat,read,archive}
+    cat >tapes.block <<END
+# iex -S mix
+defmodule Support.Archive, do: def(put!(_key, [{"hello", {1, _}} | _]), do: :ok)
+$(block 'elixir chat' | sed '$d')
+$(block 'elixir archive' | sed 's/^./  &/')
+end
+$(block 'elixir read')
+Support.Chat.call!(1, :archive)
+# A moment later:
+Enum.to_list(Support.Chat.peek!(1).messages)
+# => []
+END
+    run_elixir tapes-elixir tapes.block
 }
 
 page_timers() {
