@@ -83,8 +83,10 @@ defmodule Quorate.Tape do
   @doc """
   Returns the part of an excerpt that follows a bookmark, for a subscriber that keeps a copy.
 
-  After `:gap`, the excerpt begins later: get the elements in between with `Quorate.Server.read/3`.
-  After `:reset`, the bookmark doesn't fit: drop the copy, and begin again.
+    * `{:ok, excerpt}` - the new elements, maybe none.
+    * `:gap` - the excerpt begins after the bookmark, or ends before it, like a notice that a read
+      has overtaken. Call `Quorate.Server.read/3` with `after: bookmark`.
+    * `:reset` - the bookmark doesn't fit this tape. Drop the copy, and begin again.
   """
   @spec since(excerpt(), bookmark()) :: {:ok, excerpt()} | :gap | :reset
   defdelegate since(excerpt, bookmark), to: :quorate_tape

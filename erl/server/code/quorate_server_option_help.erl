@@ -23,7 +23,7 @@ explain(Syntax, bookmark) ->
     {ok, quorate_wording:say(Syntax, {":after and :before take a bookmark, or a position as an "
                                       "integer", []})};
 explain(_, tape) ->
-    {ok, <<"read/3 takes the key under which the server's state has a tape">>};
+    {ok, <<"read/3 takes a top-level field in which the server's state has a tape">>};
 explain(_, job_name) ->
     {ok, <<"the name of a job or wait is incomplete; give all of it, or only its first element">>};
 explain(_, ttl) ->

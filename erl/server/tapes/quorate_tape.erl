@@ -99,20 +99,21 @@ to_list(#{'__struct__' := ?EXCERPT, elements := Elements}) -> Elements.
 with_bookmarks(#{'__struct__' := ?EXCERPT, elements := Elements} = Excerpt) ->
     [{Element, bookmark_after(Index, Excerpt)} || {Index, Element} <- lists:enumerate(Elements)].
 
-%% @doc Returns the part of an excerpt that follows a bookmark. `gap': the excerpt begins later.
-%% `reset': the bookmark doesn't fit this tape, as after a revert or a deletion.
+%% @doc Returns the part of an excerpt that follows a bookmark. `gap': the excerpt begins after the
+%% bookmark, or ends before it, so only a read of the tape can tell what follows. `reset': the
+%% bookmark doesn't fit this tape, as after a revert or a deletion.
 -spec since(excerpt(), bookmark()) -> {ok, excerpt()} | gap | reset.
-since(#{'__struct__' := ?EXCERPT, start := {Start, _}}, {Position, _} = Bookmark)
-  when ?IS_BOOKMARK(Bookmark), Position < Start ->
+since(#{'__struct__' := ?EXCERPT, start := {Start, _}, sums := Sums}, {Position, _} = Bookmark)
+  when ?IS_BOOKMARK(Bookmark), Position < Start orelse Position > Start + byte_size(Sums) div 4 ->
     gap;
 since(#{'__struct__' := ?EXCERPT, start := {Start, _}} = Excerpt, {Position, _} = Bookmark)
   when ?IS_BOOKMARK(Bookmark) ->
     #{elements := Elements, sums := Sums} = Excerpt,
     Known = Position - Start,
-    case Known =< count(Excerpt) andalso bookmark_after(Known, Excerpt) =:= Bookmark of
-        true -> {ok, Excerpt#{start := Bookmark, elements := lists:nthtail(Known, Elements),
-                              sums := element(2, split_binary(Sums, 4 * Known))}};
-        false -> reset
+    case bookmark_after(Known, Excerpt) of
+        Bookmark -> {ok, Excerpt#{start := Bookmark, elements := lists:nthtail(Known, Elements),
+                                  sums := element(2, split_binary(Sums, 4 * Known))}};
+        _ -> reset
     end.
 
 %% Internals: writing

@@ -98,7 +98,11 @@ bookmarks_of_other_tapes(_) ->
          ?assertEqual({reset, {error, reset}, Tape},
                       {since(last(Tape, 3), Mark), read(Tape, #{'after' => Mark}),
                        trim(Tape, Mark)})
-     end || Other <- [[x, b], [b, a, c], [a, b, c, d]]].
+     end || Other <- [[x, b], [b, a, c]]],
+    %% A view that a read has overtaken looks like that of a reverted tape.
+    Ahead = bookmark(quorate_tape:new([a, b, c, d])),
+    ?assertEqual({gap, {error, reset}, Tape},
+                 {since(last(Tape, 3), Ahead), read(Tape, #{'after' => Ahead}), trim(Tape, Ahead)}).
 
 %% Also when a block fills up, and while the tape is trimmed at its other end.
 a_patch_has_only_the_change(_) ->

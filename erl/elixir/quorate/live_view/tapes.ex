@@ -37,6 +37,7 @@ defmodule Quorate.LiveView.Tapes do
   # excerpt, and checks that the two fit together.
   defp missing(excerpt, {position, _} = bookmark, field, entry) do
     with :gap <- since(excerpt, bookmark),
+         true <- position < start(excerpt),
          options = [after: bookmark, limit: start(excerpt) - 1 - position, timeout: entry.timeout],
          {:ok, between} <- :quorate_server.read(entry.server, field, options),
          {:ok, later} <- since(excerpt, Tape.bookmark(between)),
