@@ -31,7 +31,7 @@ jobs(Jobs, HasDetails) ->
 -spec job(#{server := quorate:id(), atom() => term()}, HasDetails :: boolean()) -> map().
 job(#{server := Id} = Job, HasDetails) ->
     maps:fold(fun(Key, Value, Row) -> maps:merge(Row, field(Key, Value, HasDetails)) end,
-              #{server => Id, key => key(Id)}, Job).
+              (quorate_limit_rows:job(Job, HasDetails))#{server => Id, key => key(Id)}, Job).
 
 %% @doc For a group of the summary. Its label may be a string of the user's.
 -spec group(#{label := binary(), atom() => term()}, HasDetails :: boolean()) -> map().

@@ -119,6 +119,7 @@ is_shown(limit, Name) -> quorate_limit:name(Name) =:= {ok, Name};
 is_shown(Key, N) ->
     lists:member(Key, [since, failures, at, queued_at, waiting_since]) andalso is_integer(N).
 
+awaited(#{status := queued} = Item) -> quorate_limit_rows:job(Item, false);
 awaited(Item) -> maps:map(fun(_, Name) -> label(Name) end, maps:with([wait, waits_for], Item)).
 
 work_label(#{name := Name}) ->

@@ -57,6 +57,9 @@ in_doubt(#{in_doubt := Steps}, Max, HasDetails) ->
 in_doubt(#{}, _, _) ->
     #{}.
 
+row(#{event := queued, limit := _} = Event, HasDetails) ->
+    maps:merge(row(maps:remove(limit, Event), HasDetails),
+               quorate_limit_rows:event(Event, HasDetails));
 row(Event, HasDetails) -> maps:filtermap(fun(Key, Each) -> field(Key, Each, HasDetails) end, Event).
 
 field(Key, _, _) when Key =:= event; Key =:= cause; Key =:= outcome; Key =:= id -> true;

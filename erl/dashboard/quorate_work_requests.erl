@@ -46,7 +46,8 @@ run(How, Filter, #{servers := Servers}, Report) ->
     end.
 
 row(Id, Work, HasDetails) ->
-    maps:filtermap(fun(Key, Value) -> field(Key, Value, HasDetails) end, Work#{server => Id}).
+    Row = maps:filtermap(fun(Key, Value) -> field(Key, Value, HasDetails) end, Work#{server => Id}),
+    maps:merge(Row, quorate_limit_rows:job(Work, HasDetails)).
 
 %% An isolated server may have stored anything.
 field(Key, _, _) when Key =:= server; Key =:= kind; Key =:= status; Key =:= id -> true;

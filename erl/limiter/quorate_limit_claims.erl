@@ -10,7 +10,7 @@
 -module(quorate_limit_claims).
 
 -export([join/3, ask/4, started/2, gone/4, release/2, lose/2, release_all/2]).
--export([grant/1, expire/1, saver_answered/2, tell/2]).
+-export([grant/1, expire/1, saver_answered/2, tell/2, rate_time/1]).
 
 -include("quorate_limiter.hrl").
 
@@ -31,7 +31,9 @@ join(Client, Permits, State) ->
                 end, State, Permits).
 
 -spec ask(Client :: pid(), Permit :: pid(), quorate_limiter:work(), #state{}) -> #state{}.
-ask(Client, Pid, Work, State) -> ask(#claim{work = Work, client = Client, permit = Pid}, State).
+ask(Client, Pid, Work, #state{unexplained = Keys} = State) ->
+    ask(#claim{work = Work, client = Client, permit = Pid},
+        State#state{unexplained = case Keys of all -> all; _ -> [key(Work) | Keys] end}).
 
 %% @doc The job of a permit has begun.
 -spec started(Permit :: pid(), #state{}) -> #state{}.
@@ -128,6 +130,15 @@ saver_answered(Answer, #state{saver = Before, queue = Queue, running = Running} 
 tell(none, _) -> ok;
 tell(Client, Message) -> quorate_remote:send(Client, {'$gen_cast', {limiter, self(), Message}}).
 
+%% @doc Returns the time by which rates go. `Offset' is how far a test has advanced its clock. In an
+%% explored test only that time passes.
+-spec rate_time(Offset :: integer()) -> integer().
+rate_time(Offset) ->
+    case quorate_explore_hooks:is_explored() of
+        true -> Offset;
+        false -> quorate_deadline:now_ms() + Offset
+    end.
+
 %% Internals: claims
 
 key(#{id := Id, for := For}) -> {Id, For}.
@@ -215,13 +226,6 @@ count_start(Pid, Before) ->
             Start -> save(Start, [], give_back(Pid, Before))
         end,
     State#state{queue = quorate_limit_queue:count(Tenant, rate_time(Offset), Queue)}.
-
-%% `Offset' is how far a test has advanced its clock. In an explored test only that time passes.
-rate_time(Offset) ->
-    case quorate_explore_hooks:is_explored() of
-        true -> Offset;
-        false -> quorate_deadline:now_ms() + Offset
-    end.
 
 count_reserved(Pid, #state{running = Running} = State) ->
     case map_get(Pid, Running) of

@@ -9,19 +9,22 @@
 -module(quorate_limit_queue).
 
 -export([new/1, configure/2, add/3, remove/3, take/2, enter/2, leave/2, usage/1, is_idle/1]).
--export([unreserve/2, count/3, restore/2, has_waiting/1, has_waiting/2]).
+-export([unreserve/2, count/3, restore/2, has_waiting/1, has_waiting/2, holds/3]).
 
--export_type([queue/0, limit/0, entry/0]).
+-export_type([queue/0, limit/0, entry/0, hold/0]).
 
 %% `tenants' has bounds for single tenants, in place of `per_tenant'.
 -type limit() :: #{concurrency => pos_integer(), rate => {pos_integer(), pos_integer()},
                    per_tenant => quorate_limit:bounds(), paused => boolean(),
                    tenants => #{quorate_limit:tenant() => quorate_limit:bounds()}}.
 -type entry() :: {Since :: integer(), Key :: term()}.
+%% The bound that keeps work from starting. A rate allows no start before `Until'.
+-type hold() :: {rate | tenant_rate, Until :: integer()} | {concurrency | tenant_concurrency, none}.
 
 -record(tenant, {waiting = gb_sets:new() :: gb_sets:set(entry()),
                  running = 0 :: non_neg_integer(),
                  started = 0 :: non_neg_integer(), % within the period, or reserved
+                 starts = queue:new() :: queue:queue(integer()), % its own of `tenant_starts'
                  turn = none :: non_neg_integer() | none}).
 
 -record(queue, {limit :: limit(),
@@ -110,9 +113,26 @@ restore(Saved, #queue{starts = Starts, tenant_starts = TenantStarts} = Before) -
               starts = Merge([At || {At, _} <- All], Starts),
               tenant_starts = Merge([Start || {_, Name} = Start <- All, Name =/= none],
                                     TenantStarts)},
-    lists:foldl(fun({_, none, _}, Q) -> Q;
-                   ({_, Name, Count}, Q) -> add_started(Name, Count, Q)
-                end, Queue, Saved).
+    Add = fun(Name, Times, Q) ->
+        change_starts(Name, length(Times), fun(Known) -> Merge(Times, Known) end, Q)
+    end,
+    ByTenant = maps:groups_from_list(fun({_, Name}) -> Name end, fun({At, _}) -> At end, All),
+    maps:fold(Add, Queue, maps:remove(none, ByTenant)).
+
+%% @doc Returns what holds back the work of these tenants, after {@link take/2} has found none. Of
+%% several bounds that is the rate that is used up for longest.
+-spec holds([quorate_limit:tenant()], Now :: integer(), queue()) ->
+          #{quorate_limit:tenant() => hold()}.
+holds(Names, Now, #queue{limit = Limit, running = Running, started = Started} = Queue) ->
+    Bounds = per_tenant(Limit),
+    Rate = used_up(rate, Limit, Started, Queue#queue.starts, Now),
+    Hold = fun(Name) ->
+        #tenant{running = Own} = Tenant = tenant(Name, Queue),
+        Rates = used_up(tenant_rate, Bounds, Tenant#tenant.started, Tenant#tenant.starts, Now),
+        lists:reverse(lists:keysort(2, Rates ++ Rate)) ++ full(tenant_concurrency, Bounds, Own)
+            ++ full(concurrency, Limit, Running)
+    end,
+    maps:from_list([{Name, First} || Name <- Names, [First | _] <- [Hold(Name)]]).
 
 -spec has_waiting(queue()) -> boolean().
 has_waiting(#queue{waiting = Waiting}) -> Waiting > 0.
@@ -172,7 +192,23 @@ allows(#{concurrency := Max}, Running, _) when Running >= Max -> false;
 allows(#{rate := {Max, _}}, _, Started) -> Started < Max;
 allows(#{}, _, _) -> true.
 
+full(Rule, #{concurrency := Max}, Running) when Running >= Max -> [{Rule, none}];
+full(_, #{}, _) -> [].
+
 %% Internals: rates
+
+%% More than `Max' may have started, if the rate was lowered. Reservations are about to be starts.
+used_up(Rule, #{rate := {Max, Ms}}, Started, Starts, Now) when Started >= Max ->
+    [{Rule, nth(Started - Max, Starts, Now) + Ms}];
+used_up(_, #{}, _, _, _) ->
+    [].
+
+nth(Skipped, Starts, Default) ->
+    case queue:peek(Starts) of
+        {value, At} when Skipped =:= 0 -> At;
+        {value, _} -> nth(Skipped - 1, queue:drop(Starts), Default);
+        empty -> Default
+    end.
 
 count_start(Now, #queue{limit = #{rate := _}, started = Started, starts = Starts} = Queue) ->
     Queue#queue{started = Started + 1, starts = insert(Now, Starts)};
@@ -180,8 +216,8 @@ count_start(_, Queue) ->
     Queue.
 
 count_tenant_start(Name, Now, #queue{limit = #{per_tenant := #{rate := _}}} = Queue) ->
-    add_started(Name, 1,
-                Queue#queue{tenant_starts = insert({Now, Name}, Queue#queue.tenant_starts)});
+    change_starts(Name, 1, fun(Starts) -> insert(Now, Starts) end,
+                  Queue#queue{tenant_starts = insert({Now, Name}, Queue#queue.tenant_starts)});
 count_tenant_start(_, _, Queue) ->
     Queue.
 
@@ -196,11 +232,11 @@ time_of({At, _}) -> At;
 time_of(At) -> At.
 
 add_reserved(Name, Count, #queue{started = Started} = Queue) ->
-    add_started(Name, Count, Queue#queue{started = Started + Count}).
+    change_starts(Name, Count, fun(Same) -> Same end, Queue#queue{started = Started + Count}).
 
-add_started(Name, Count, Queue) ->
-    #tenant{started = Started} = Tenant = tenant(Name, Queue),
-    put_tenant(Name, Tenant#tenant{started = Started + Count}, Queue).
+change_starts(Name, Count, Change, Queue) ->
+    #tenant{started = Started, starts = Starts} = Tenant = tenant(Name, Queue),
+    put_tenant(Name, Tenant#tenant{started = Started + Count, starts = Change(Starts)}, Queue).
 
 expire(Now, #queue{limit = Limit, starts = Starts, started = Started} = Queue) ->
     Ended = Now - quorate_limit:period_ms(Limit),
@@ -215,8 +251,8 @@ expire_tenants(Now, #queue{limit = Limit, tenant_starts = Starts} = Queue) ->
     Ended = Now - quorate_limit:period_ms(per_tenant(Limit)),
     case queue:peek(Starts) of
         {value, {At, Name}} when At =< Ended ->
-            expire_tenants(Now, add_started(Name, -1,
-                                            Queue#queue{tenant_starts = queue:drop(Starts)}));
+            expire_tenants(Now, change_starts(Name, -1, fun queue:drop/1,
+                                              Queue#queue{tenant_starts = queue:drop(Starts)}));
         _ ->
             Queue
     end.

@@ -162,9 +162,9 @@ from_client(_, _, State) ->
 
 %% Internals: granting
 
-%% Every few seconds: ends old reservations, and looks for a stall.
+%% Every few seconds: ends old reservations, looks for a stall, and has the rules checked again.
 review(#state{ticks = Ticks, key = {job, _, _}} = State) when Ticks rem ?REVIEW_TICKS =:= 0 ->
-    check_stall(quorate_limit_claims:expire(State#state{ticks = Ticks + 1}));
+    check_stall(quorate_limit_claims:expire(State#state{ticks = Ticks + 1, unexplained = all}));
 review(#state{ticks = Ticks} = State) ->
     State#state{ticks = Ticks + 1}.
 
@@ -182,18 +182,23 @@ running_ages(#state{running = Running}) ->
 %% If this node no longer knows the limit, the limiter moves to a node that does.
 grant(#state{awaited = [_ | _]} = State) ->
     {noreply, State};
-grant(#state{key = {job, Scope, Name}, queue = Queue} = State) ->
+grant(#state{key = {job, Scope, Name}} = State) ->
     case quorate_limit_config:find(Scope, Name) of
-        {ok, #{paused := true}} ->
-            {noreply, State};
+        {ok, #{paused := true} = Limit} ->
+            {noreply, quorate_limit_rules:explain(configure(Limit, State))};
         {ok, Limit} ->
-            {noreply, grant_saved(State#state{queue = quorate_limit_queue:configure(Limit, Queue),
-                                              limit = Limit})};
+            {noreply, grant_saved(configure(Limit, State))};
         {error, _} ->
             {stop, normal, State}
     end;
 grant(State) ->
     {noreply, grant_next(State)}.
+
+configure(Limit, #state{limit = Limit} = State) ->
+    State;
+configure(Limit, #state{queue = Queue} = State) ->
+    State#state{limit = Limit, queue = quorate_limit_queue:configure(Limit, Queue),
+                unexplained = all}.
 
 grant_saved(#state{saver = none} = State) ->
     grant_next(State);
@@ -207,7 +212,8 @@ grant_saved(#state{saver = Before, limit = Limit} = State) ->
     end.
 
 grant_next(Before) ->
-    {Ms, State} = quorate_limit_claims:grant(Before),
+    {Ms, Granted} = quorate_limit_claims:grant(Before),
+    State = quorate_limit_rules:explain(Granted),
     case quorate_explore_hooks:is_explored() of
         true -> ok = quorate_explore_hooks:note({rate, Ms, {timeout, none, rate}}), State;
         false -> arm(Ms, State)

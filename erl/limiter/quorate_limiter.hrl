@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% Private to quorate_limiter and quorate_limit_claims, which run in one process.
+%% Private to the modules that run in the limiter's process.
 
 %% The same for each permit of a job.
 -type work_key() :: {quorate:id(), For :: term()}.
@@ -13,13 +13,17 @@
                 %% job runs, which can be before the limiter learns of the start.
                 offset = 0 :: integer(),
                 is_reserved = false :: boolean(),
-                saved = none :: quorate_limit_starts:start() | none}).
+                saved = none :: quorate_limit_starts:start() | none,
+                %% What quorate_limit_rules has last told its permit, when, and under which limit.
+                told = none :: {quorate_limit_queue:hold() | {paused, none}, integer(),
+                                quorate_limit:limit()} | none}).
 
 -record(state, {key :: quorate_limit_sup:key(),
                 queue = quorate_limit_queue:new(#{}) :: quorate_limit_queue:queue(),
                 limit = #{} :: quorate_limit:limit(),
                 saver = none :: quorate_limit_saver:saver() | none,
                 waiting = #{} :: #{work_key() => #claim{}},
+                unexplained = [] :: [work_key()] | all, % for quorate_limit_rules
                 running = #{} :: #{Permit :: pid() => #claim{}},
                 wakers = #{} :: #{work_key() => pid()},
                 %% With the ticks since their last messages.

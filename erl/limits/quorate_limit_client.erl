@@ -31,7 +31,8 @@
 -spec start_link(quorate_limit_sup:key()) -> gen_server:start_ret().
 start_link(Key) -> gen_server:start_link(?MODULE, Key, []).
 
-%% @doc The calling permit gets `granted', `reserved', `refused' or `undefined_limit'.
+%% @doc The calling permit gets `granted', `reserved', `refused' or `undefined_limit', and
+%% meanwhile `{rule, Rule, Ms}'.
 -spec ask(pid(), quorate_limiter:work()) -> ok.
 ask(Client, Work) -> gen_server:cast(Client, {ask, self(), Work}).
 
@@ -122,6 +123,9 @@ from_limiter({Grant, Pid}, #state{permits = Permits} = State)
     State#state{permits = Permits#{Pid := (map_get(Pid, Permits))#permit{status = granted}}};
 from_limiter({refused, Pid}, State) ->
     dismiss(Pid, refused, State);
+from_limiter({rule, Pid, Rule, Ms}, State) ->
+    Pid ! {rule, Rule, Ms},
+    State;
 from_limiter(rejoin, State) ->
     join(State);
 from_limiter(_, State) ->

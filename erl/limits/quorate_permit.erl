@@ -18,15 +18,17 @@
 -callback report_start(handle()) -> ok.
 -callback release(handle()) -> ok.
 
-%% `waited': for how many ms already. A projection has the tenant `failed' after a failure.
-%% `ahead': it is queued as if it had waited this many ms longer. `name': of the job, for logs.
+%% `waited': for how many ms already, without a rate as the cause. `ahead': it is queued as if it
+%% had waited this many ms longer. A projection has the tenant `failed' after a failure. `name': of
+%% the job, for logs.
 -type request() :: #{id := quorate:id(), scope := binary(), tenant := quorate_limit:tenant(),
                      waited := non_neg_integer(), ahead := non_neg_integer(), name := binary(),
                      for := {job, quorate_limit:name(), quorate_outbox:serial()}
                           | {project, Concurrency :: pos_integer()}}.
 %% `reserved': granted, and a rate needs {@link report_start/1}. `waits': nothing is wrong, or no
-%% longer.
--type event() :: granted | reserved | waits | {obstacle, Text :: binary()}.
+%% longer. `rule': what holds the job back, and for how long a rate does.
+-type event() :: granted | reserved | waits | {obstacle, Text :: binary()}
+               | {rule, quorate_queued_job:rule(), Ms :: non_neg_integer() | none}.
 -type handle() :: term().
 
 -record(permit, {owner :: pid(),
@@ -35,7 +37,7 @@
                  limit :: quorate_limit_sup:key(),
                  work :: quorate_limiter:work()}).
 
-%% A longer wait is a health finding.
+%% A longer wait is a health finding, unless a rate or a pause is its cause.
 -define(JOB_WAIT_MS, 900000).
 -define(PROJECTION_WAIT_MS, 60000).
 %% A shorter wait of a projection is not worth a write.
@@ -78,7 +80,7 @@ check(#permit{limit = {project, _, _}} = Permit) ->
 check(#permit{limit = {job, Scope, Name}} = Permit) ->
     case quorate_limit_config:find(Scope, Name) of
         {ok, _} ->
-            ask(Permit, [{?JOB_WAIT_MS, {obstacle, <<"long_wait ", Name/binary>>}}]);
+            ask(Permit, [{?JOB_WAIT_MS, long_wait(Permit)}]);
         {error, _} ->
             ok = quorate_limit_config:watch(Scope, Name),
             await_definition(Permit)
@@ -127,6 +129,9 @@ await_answer(#permit{since = Since} = Permit, Client, Monitor, Reports) ->
         reserved ->
             ok = tell(reserved, Permit),
             await_start(Client, Permit);
+        {rule, _, RateMs} = Event ->
+            ok = tell(Event, Permit),
+            await_answer(Permit, Client, Monitor, postpone(RateMs, Reports, Permit));
         refused ->
             again(quorate_outbox:shortened(?REFUSED_MS), Monitor, Permit);
         Message when Message =:= undefined_limit; element(2, Message) =:= Monitor ->
@@ -138,11 +143,19 @@ await_answer(#permit{since = Since} = Permit, Client, Monitor, Reports) ->
     end.
 
 %% Returns the reports that are left. A long wait is no fault while its limit is paused.
-report([{_, Event} | Later], #permit{since = Since, limit = Limit} = Permit) ->
+report([{_, Event} | Later] = Reports, #permit{limit = Limit} = Permit) ->
     case is_paused(Limit) of
-        true -> [{os:system_time(millisecond) - Since + ?JOB_WAIT_MS, Event} | Later];
+        true -> postpone(0, Reports, Permit);
         false -> ok = tell(Event, Permit), Later
     end.
+
+%% A job's wait begins to count when its rate allows a start, or no longer holds it back.
+postpone(none, Reports, Permit) ->
+    [min(Report, hd(postpone(0, Reports, Permit))) || Report <- Reports];
+postpone(Ms, _, #permit{since = Since} = Permit) ->
+    [{os:system_time(millisecond) - Since + Ms + ?JOB_WAIT_MS, long_wait(Permit)}].
+
+long_wait(#permit{limit = {job, _, Name}}) -> {obstacle, <<"long_wait ", Name/binary>>}.
 
 is_paused({job, Scope, Name}) ->
     case quorate_limit_config:find(Scope, Name) of

@@ -121,6 +121,9 @@
 -type limit() :: quorate:opts(#{concurrency => pos_integer(), rate => rate(), paused => boolean(),
                                 per_tenant => quorate:opts(#{concurrency => pos_integer(),
                                                              rate => rate()})}).
+-type limit_rule() :: paused | rate | tenant_rate | concurrency | tenant_concurrency
+                    | unknown_limit | invalid_limit | forbidden_limit.
+%% What holds a queued job back.
 -type rate() :: {Starts :: pos_integer(), second | minute | hour | day | pos_integer()}.
 -type job() :: #{id := binary(), key := binary(), attempt := pos_integer(), run := pos_integer()}.
 -type ended_job() :: #{id := binary(), key := binary()}.
@@ -134,6 +137,7 @@
           outcome => ok | error | timeout | canceled | unknown, to => quorate:version(),
           cause => dropped | restart | restore | too_large | timeout, vsn => non_neg_integer(),
           value => term(), truncated => true,
+          limit => binary(), tenant => binary(), rule => limit_rule(),
           in_doubt => [step_in_doubt()], next_step_in_doubt => true, warning => binary()}.
 %% `at' is the Unix time of the write in ms. `Quorate.Server.timeline/2' explains each event.
 -type step_in_doubt() :: #{name := term(), idempotency_key := binary()}.
@@ -149,6 +153,7 @@
                   status := running | waiting | queued | held | failed | awaiting,
                   wait => term(), waits_for => term(), waiting_since => integer(),
                   limit => binary(), tenant => binary(), queued_at => integer(),
+                  rule => limit_rule(), until => integer(),
                   since := integer(), failures := non_neg_integer(), at => integer(),
                   reason => binary(), name => term(), id => binary(), call => term(),
                   attempts => non_neg_integer(), to => term(), message => term()}.

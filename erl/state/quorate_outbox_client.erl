@@ -305,9 +305,10 @@ opened(Part) ->
     end.
 
 %% A projection that waits for its turn is stored as due, or as paused while its server sleeps.
-progress(_, #{at := At, queued_at := _} = Item)
+progress(Now, #{at := At, queued_at := _} = Item)
   when At =:= queued; At =/= held, not is_map_key(call, Item) ->
-    Row = (maps:with([since, failures, reason, queued_at], Item))#{status => queued},
+    Row = maps:merge((maps:with([since, failures, reason, queued_at], Item))#{status => queued},
+                     quorate_queued_job:describe(Now, Item)),
     case Item of
         #{obstacle := Text} -> Row#{reason => Text};
         #{} -> Row

@@ -185,6 +185,25 @@ void jobs_put_doubts(struct buf *text, struct bytes row, const char *before,
     }
 }
 
+void jobs_put_rule(struct buf *text, struct bytes row, const char *before)
+{
+    size_t start = text->size;
+
+    if (!term_has(row, "rule")) {
+        return;
+    }
+    buf_printf(text, "%s", before);
+    cells_fill(text, row,
+               term_has(row, "tenant")
+                   ? "{rule} (limit {limit}, tenant {tenant})"
+                   : "{rule} (limit {limit})");
+    jobs_mask_unprintable(text, start);
+    if (term_has(row, "until")) {
+        buf_printf(text, ", not before ");
+        cell_time_ms(text, row, "until");
+    }
+}
+
 void jobs_tell(struct bytes map, const char *form)
 {
     struct buf text;

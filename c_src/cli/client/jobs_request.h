@@ -41,6 +41,9 @@ void jobs_mask_unprintable(struct buf *text, size_t start);
 void jobs_put_doubts(struct buf *text, struct bytes row, const char *before,
                      const char *after);
 
+/* Appends why a job or an event is queued, after `before`; or nothing. */
+void jobs_put_rule(struct buf *text, struct bytes row, const char *before);
+
 /* Prints a sentence to standard error, as cells_fill() makes it. */
 void jobs_tell(struct bytes map, const char *form);
 

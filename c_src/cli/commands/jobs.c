@@ -51,6 +51,7 @@ static void cell_status(struct buf *text, struct bytes row, const char *path)
                                               : " {wait} since ");
         cell_time_ms(text, row, "waiting_since");
     }
+    jobs_put_rule(text, row, ": ");
 }
 
 static void put_names(struct buf *text, struct bytes row, const char *path,
@@ -136,6 +137,10 @@ static void describe_job(struct buf *text, struct bytes job)
                  term_has(job, "waits_for")
                      ? "  wait: {wait}, for the signal {waits_for}"
                      : "  sleep: {wait}");
+    }
+    if (term_has(job, "rule")) {
+        jobs_put_rule(text, job, "  queued: ");
+        buf_printf(text, "\n");
     }
     if (term_has(job, "at")) {
         buf_printf(text, "  until: ");

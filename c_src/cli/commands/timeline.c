@@ -34,7 +34,9 @@ static void put_event(struct buf *text, struct bytes row, const char *path)
             cells_fill(text, row, parts[i].form);
         }
     }
-    if (term_has(row, "until")) {
+    if (term_has(row, "rule")) {
+        jobs_put_rule(text, row, ": ");
+    } else if (term_has(row, "until")) {
         buf_printf(text, " until ");
         cell_time_ms(text, row, "until");
     }

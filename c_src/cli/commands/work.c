@@ -7,8 +7,14 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+static void cell_kind(struct buf *text, struct bytes row, const char *path)
+{
+    cell_value(text, row, path);
+    jobs_put_rule(text, row, ", queued: ");
+}
+
 static const struct column columns[] = {
-    {"SERVER", "server", cell_value},   {"KIND", "kind", cell_value},
+    {"SERVER", "server", cell_value},   {"KIND", "kind", cell_kind},
     {"SINCE", "since", cell_time_ms},   {"NAME", "name", cell_value},
     {"ID", "id", cell_value},           {"TO", "to", cell_value},
     {"MESSAGE", "message", cell_value}, {0},

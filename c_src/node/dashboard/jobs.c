@@ -27,7 +27,9 @@ static const char fields[] =
     "frames steps step_count wait waits_for waiting_since count groups module "
     "functions missing matched signals signal_count failed_steps hint partial "
     "events event version job signal cause outcome duration until to "
-    "in_doubt in_doubt_count idempotency_key next_step_in_doubt";
+    "in_doubt in_doubt_count idempotency_key next_step_in_doubt "
+    "rule settings concurrency rate period_ms tenant_concurrency tenant_rate "
+    "tenant_period_ms paused";
 
 /* Only the worker that has begun a run knows it. A new run goes to any worker,
  * preferably to one that runs servers. NULL: there is none. */

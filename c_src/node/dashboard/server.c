@@ -25,7 +25,9 @@ enum {
 static const char fields[] =
     "error size vsn version counts timers tasks outbox versions name at every "
     "cron zone failures since kind status time limit queued_at waits_for "
-    "waiting_since wait";
+    "waiting_since wait until "
+    "rule settings concurrency rate period_ms tenant_concurrency tenant_rate "
+    "tenant_period_ms paused";
 
 static const char tree_fields[] =
     "error counts children not_carried set_aside restarts rollbacks depth id "

@@ -696,8 +696,8 @@
     SHARE(work_failing, reported_servers, MEMBER, WARNING, 0,                  \
           "A job or a message of a server has failed three times in a row, "   \
           "or a job is queued for a limit that is unknown, invalid, "          \
-          "forbidden or too low, or failed jobs and untaken signals fill an "  \
-          "outbox, which refuses new work.",                                   \
+          "forbidden or has too few places, or failed jobs and untaken "       \
+          "signals fill an outbox, which refuses new work.",                   \
           "It is repeated, after pauses of up to an hour. Later messages to "  \
           "the same receiver wait.",                                           \
           "`quorate jobs list` shows jobs, `Quorate.Server.work/1` messages, " \

@@ -629,7 +629,7 @@ defmodule Quorate.Server do
   |---|---|---|---|
   | `:state` | the state has changed | `:vsn` | as `c:save/1` returned it |
   | `:job` | a job was added | `:function` | its call |
-  | `:queued` | it waits for its limit | | |
+  | `:queued` | it waits for its limit, or for another [rule](job-limits.md#what-waits) | `:limit`, `:tenant`, `:rule`, `:until` | |
   | `:run` | a run begins | `:run` | |
   | `:step`, `:step_error` | a step was saved | `:name`, `:run`, `:duration` | its result or error |
   | `:error` | an attempt has failed | `:reason`, `:run`, `:duration` | with `on_failure: :keep` |
@@ -1023,6 +1023,8 @@ defmodule Quorate.Server do
     * `:since`, `:at` - when it was created or last retried, and when its pause or wait ends, in
       Unix milliseconds.
     * `:limit`, `:tenant`, `:queued_at` - for a job with a [limit](job-limits.md).
+    * `:rule`, `:until` - [what holds a queued job back](job-limits.md#what-waits), and the earliest
+      time at which a rate allows its start.
     * `:wait`, `:waits_for`, `:waiting_since` - for an [awaiting job](workflows.md): the name of its
       wait or sleep, the name of the signal, which a sleep doesn't have, and the start of the wait.
     * `:reason` - the kind of the last error; for a finished job, that of `handle_async/3`.

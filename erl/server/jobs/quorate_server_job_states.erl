@@ -91,9 +91,8 @@ new_unstarted(At, Now, Call, Fields) ->
 %% @doc A new job that replaces a queued job of the same limit keeps its place in the queue.
 -spec replacing(Earlier :: quorate_outbox:item() | none, quorate_outbox:item()) ->
           quorate_outbox:item().
-replacing(#{at := queued, limit := Limit, queued_at := At},
-          #{at := queued, limit := Limit} = Job) ->
-    Job#{queued_at := At};
+replacing(#{at := queued, limit := Limit} = Earlier, #{at := queued, limit := Limit} = Job) ->
+    maps:merge(Job, maps:with([queued_at, rule, obstacle], Earlier));
 replacing(_, Job) ->
     Job.
 
@@ -114,7 +113,7 @@ move(Move, Now, Job) ->
     Changed = check(Name, Job, change(Move, Now, clear_doubt(Move, clear_crashes(Move, Job)))),
     case lists:member(Name, [queue, count, withdraw, postpone]) orelse state(Changed) =:= queued of
         true -> Changed;
-        false -> maps:remove(queued_at, Changed)
+        false -> maps:without([queued_at, rule], Changed)
     end.
 
 %% @doc Checks a change that the outbox makes to all kinds of items, and returns the new item.

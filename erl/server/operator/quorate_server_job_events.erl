@@ -37,7 +37,8 @@ changed(_, Before, Job) ->
     OfRun = run(Before, Job) ++ Steps ++ failure(Passed ++ Steps =/= [], Before, Job)
         ++ result(Before, Job),
     decision(Before, Job) ++ forgotten(Before, Job) ++ signals(Passed, Before, Job)
-        ++ lists:map(fun wait_ended/1, Passed) ++ [Event#{run => runs(Job)} || Event <- OfRun]
+        ++ lists:map(fun wait_ended/1, Passed) ++ queued(Before, Job)
+        ++ [Event#{run => runs(Job)} || Event <- OfRun]
         ++ callback(Before, Job) ++ status(Before, Job).
 
 -spec removed(link(), quorate_outbox:item()) -> [map()].
@@ -63,6 +64,20 @@ forgotten(_, #{result := _}) ->
 forgotten(Before, Job) ->
     [#{event => forgotten, name => Name}
      || Name <- quorate_server_job_values:steps(Before) -- quorate_server_job_values:steps(Job)].
+
+%% After a short wait the rule is saved only with the start of the run.
+queued(Before, #{limit := {Limit, Tenant}} = Job) ->
+    Keys = quorate_queued_job:rule(Job),
+    HasNewRule = is_map_key(rule, Keys)
+        andalso maps:find(rule, Keys) =/= maps:find(rule, quorate_queued_job:rule(Before)),
+    case {state(Before), state(Job)} of
+        {queued, _} when not HasNewRule -> [];
+        {From, To} when From =:= queued; To =:= queued ->
+            [Keys#{event => queued, limit => Limit, tenant => Tenant}];
+        _ -> []
+    end;
+queued(_, #{}) ->
+    [].
 
 run(Before, Job) ->
     case runs(Job) > runs(Before) of
@@ -114,7 +129,7 @@ status(Before, Job) ->
         {_, awaiting} -> [(maps:with([name, signal, until], map_get(wait, Job)))#{event => wait}];
         {running, scheduled} -> [#{event => paused, until => map_get(at, Job)}];
         {Same, Same} -> [];
-        {_, State} when State =:= queued; State =:= failed; State =:= held -> [#{event => State}];
+        {_, State} when State =:= failed; State =:= held -> [#{event => State}];
         _ -> []
     end.
 

@@ -70,7 +70,7 @@ of_chain(Stored, Options, Query) ->
         {true, _} ->
             Writes = walk(Newest, History, Query, [unseen_restore(Newest, Options, Query)]),
             {Timed, _} = lists:mapfoldl(fun add_durations/2, #{}, Writes),
-            {ok, join_gaps(lists:append(Timed))}
+            {ok, join_gaps(join_rules(lists:append(Timed)))}
     end.
 
 %% Returns a list of events for each write.
@@ -91,6 +91,22 @@ join_gaps([#{event := gap, cause := Same}, #{event := gap, cause := Same} = Gap 
     join_gaps([Gap | Events]);
 join_gaps([Event | Events]) -> [Event | join_gaps(Events)];
 join_gaps([]) -> [].
+
+%% A job learns its rule after the write that has queued it. That is one event, at the earlier time.
+join_rules(Events) -> element(1, lists:foldr(fun join_rule/2, {[], #{}}, Events)).
+
+%% `Next' has the following event of each job.
+join_rule(#{id := Id} = Event, {Later, Next}) ->
+    case {Event, Next} of
+        {#{event := queued}, #{Id := #{event := queued, rule := _} = Ruled}}
+          when not is_map_key(rule, Event) ->
+            Joined = maps:merge(Ruled, Event),
+            {[Joined | lists:delete(Ruled, Later)], Next#{Id := Joined}};
+        _ ->
+            {[Event | Later], Next#{Id => Event}}
+    end;
+join_rule(Event, {Later, Next}) ->
+    {[Event | Later], Next}.
 
 %% What a deployment keeps of a deleted server doesn't belong to its successor.
 newest(History) ->

@@ -54,7 +54,7 @@ admit_no_job(Now, Due, Server) ->
 
 %% @doc Takes an event of a request. `Ticket' is the number of that request, unrelated to the
 %% tickets of messages. `waits': the wait is normal. `obstacle': why it may not end, for the health
-%% checks.
+%% checks. `rule': what holds a job back, for listings.
 -spec event(Ticket :: term(), quorate_permit:event(), #server{}) -> #server{}.
 event(Ticket, Event, #server{permits = Permits} = Server) ->
     case [Found || {_, #permit{ticket = Own}} = Found <- maps:to_list(Permits), Own =:= Ticket] of
@@ -161,8 +161,9 @@ request(Now, {Key, Item}, #server{id = Id, arguments = #{scope := Scope}} = Serv
     {For, Tenant} = purpose(Key, Item, Server),
     Since = maps:get(queued_at, Item, Now),
     Ticket = erlang:unique_integer([monotonic, positive]),
+    Counted = quorate_queued_job:fault_since(Now, Item),
     Request = #{id => Id, scope => Scope, for => For, tenant => Tenant, name => name(Key),
-                waited => max(0, Now - Since), ahead => ahead(Since, Item)},
+                waited => max(0, Now - Counted), ahead => Counted - Since + ahead(Since, Item)},
     Handle = (quorate_host:permits()):request(Ticket, Request),
     Permit = #permit{ticket = Ticket, handle = Handle, for = For, since = Since, job = job(Item)},
     put_permit(Key, Permit, without([obstacle], Key, Server)).
@@ -197,6 +198,9 @@ event(Grant, Key, #permit{since = Since, for = For} = Permit, Server)
                        Server));
 event(waits, Key, #permit{since = Since}, Server) ->
     update(Key, fun(Item) -> maps:remove(obstacle, Item#{queued_at => Since}) end, Server);
+event({rule, Rule, Ms}, Key, _, Server) ->
+    Now = quorate_server_table:now(),
+    update(Key, fun(Job) -> quorate_queued_job:note(Rule, Ms, Now, Job) end, Server);
 event({obstacle, Text}, Key, _, Server) ->
     update(Key, fun(Item) -> Item#{obstacle => Text} end, Server).
 

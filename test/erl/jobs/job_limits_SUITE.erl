@@ -19,10 +19,11 @@ groups() ->
      {local, [], [a_timeout, a_backoff, a_snooze, pauses_are_spread, large_results,
                   many_jobs_cost_the_same, a_renamed_module, projections_take_turns,
                   failed_projections, concurrency, tenants, a_rate, a_sleeping_server,
-                  cancelled_jobs, bad_input, a_new_limiter, a_restart, ids_after_a_reset]},
+                  cancelled_jobs, bad_input, a_new_limiter, rules_are_named, a_restart,
+                  ids_after_a_reset]},
      {cluster, [], [concurrency, a_sleeping_server, a_new_limiter, what_is_seen, isolated,
-                    a_policy_fixes_the_tenant, a_closed_connection, workers_that_cannot_connect,
-                    a_connection_that_hangs, a_lost_node]}].
+                    a_rate_is_no_fault, a_policy_fixes_the_tenant, a_closed_connection,
+                    workers_that_cannot_connect, a_connection_that_hangs, a_lost_node]}].
 
 init_per_group(queue, Config) ->
     Config;
@@ -99,6 +100,13 @@ the_queue_keeps_its_bounds(_) ->
     Allows = fun(#{concurrency := Max, rate := {Count, Ms}}, Running, Times, Now) ->
         length(Running) < Max andalso length([At || At <- Times, At > Now - Ms]) < Count
     end,
+    RateFreeAt = fun Free(Name, Now, Starts) ->
+        case Allows(Limit, [], [At || {At, _} <- Starts], Now) andalso
+             Allows(map_get(per_tenant, Limit), [], [At || {At, N} <- Starts, N =:= Name], Now) of
+            true -> Now;
+            false -> Free(Name, Now + 1, Starts)
+        end
+    end,
     Step = fun(Now, {Queue, Waiting, Running, Starts}) ->
         May = fun(Name) ->
             Allows(Limit, Running, [At || {At, _} <- Starts], Now)
@@ -117,7 +125,12 @@ the_queue_keeps_its_bounds(_) ->
                 {quorate_limit_queue:count(Name, Now, quorate_limit_queue:unreserve(Name, Next)),
                  Waiting -- [Entry], Running ++ [Name], [{Now, Name} | Starts]};
             {_, _, {wait, _, Next}} ->
-                ?assertEqual([], [Name || {_, Name} <- lists:ukeysort(2, Waiting), May(Name)]),
+                Names = [Name || {_, Name} <- lists:ukeysort(2, Waiting)],
+                ?assertEqual([], lists:filter(May, Names)),
+                Holds = quorate_limit_queue:holds(Names, Now, Next),
+                ?assertEqual([RateFreeAt(Name, Now, Starts) || Name <- Names],
+                             [case map_get(Name, Holds) of {_, none} -> Now; {_, At} -> At end
+                              || Name <- Names]),
                 {Next, Waiting, Running, Starts}
         end
     end,
@@ -317,6 +330,61 @@ a_rate(Config) -> on(Config, fun() ->
     started(2)
 end).
 
+rules_are_named(Config) -> on(Config, fun() ->
+    set(options, #{timeline => true}),
+    ok = set_limit(l, #{concurrency => 1}),
+    act(1, [], [job(first, [{limit, {l, acme}}])]),
+    First = started(),
+    act(2, [], [job(second, [{limit, {l, acme}}])]),
+    Limits = [{concurrency, #{concurrency => 1}},
+              {tenant_concurrency, #{per_tenant => #{concurrency => 1}}},
+              {paused, #{paused => true}}],
+    [begin ok = set_limit(l, Limit), await_rule(2, Rule) end || {Rule, Limit} <- Limits],
+    ok = set_limit(l, #{rate => {1, hour}, paused => false}),
+    finish(First),
+    {second, Pid, _} = started(),
+    Pid ! fun() -> quorate_server:snooze(0) end,
+    #{until := Until, tenant := <<"acme">>} = await_rule(2, rate),
+    ?assertMatch(Ms when Ms > 3400000 andalso Ms =< 3600000, Until - quorate_server:now()),
+    ?assertMatch({ok, #{jobs := [#{rule := rate, until := Until}]}},
+                 quorate_server:jobs({ct_outbox, 2}, #{})),
+    {ok, Events} = quorate_server:timeline({ct_outbox, 2}),
+    Queued = [Event || #{event := queued} = Event <- Events],
+    ?assertEqual([concurrency, tenant_concurrency, paused, rate],
+                 [maps:get(rule, Event, none) || Event <- Queued]),
+    ?assertMatch(#{limit := <<"l">>, tenant := <<"acme">>, until := Until}, lists:last(Queued))
+end).
+
+%% Only the time since the rate has allowed a start counts as a long wait. A server that wakes asks
+%% again, with the time that its clock has advanced.
+a_rate_is_no_fault(Config) -> on(Config, manual(<<"fault-">>), fun() ->
+    ok = set_limit(l, #{concurrency => 1, per_tenant => #{rate => {1, day}}}),
+    act(1, [], [job(j, [{limit, {l, acme}}])]),
+    {j, Pid, _} = started(),
+    Pid ! fun() -> quorate_server:snooze(0) end,
+    await(work, 1, [{job, queued}]),
+    act(2, [], [job(hangs, [{limit, l}])]),
+    {hangs, _, _} = started(),
+    After = fun(Minutes) ->
+        ok = quorate_server_clock:advance(Minutes * 60000),
+        ct_outbox:sleep(1),
+        act(1, [], []),
+        started(0),
+        maps:with([rule, reason], hd(work(1)))
+    end,
+    ?assertEqual(#{rule => tenant_rate}, After(60)),
+    ?assertEqual([], ct_outbox:findings(work_failing)),
+    ?assertNotMatch(#{reason := _}, After(23 * 60 + 1)),
+    await_rule(1, concurrency),
+    _ = After(15),
+    await(findings, work_failing, [finding("job: long_wait l", 1)])
+end).
+
+await_rule(Key, Rule) ->
+    Job = fun() -> hd([Each || #{kind := job} = Each <- work(Key)]) end,
+    until(Rule, fun() -> maps:get(rule, Job(), none) =:= Rule end),
+    Job().
+
 %% Its clock stands still, so only the limiter can wake it. Server 5 falls asleep by itself, perhaps
 %% before its node has found the limiter; it then has no place, and would need its timer.
 a_sleeping_server(Config) -> on(Config, manual(<<"sleep-">>), fun() ->
@@ -436,7 +504,8 @@ isolated(Config) -> on(Config, fun() ->
     await(items, 1, [plain, {slow, {exit, timeout}}]),
     finish(Outside),
     await(items, 1, [plain, {slow, {exit, timeout}}, {allowed, {ok, 1}}]),
-    ?assertMatch([#{status := queued, attempts := 0}], [Job || #{kind := job} = Job <- work(1)])
+    ?assertMatch([#{status := queued, attempts := 0, rule := forbidden_limit}],
+                 [Job || #{kind := job} = Job <- work(1)])
 end).
 
 a_policy_fixes_the_tenant(Config) -> on(Config, fun() ->
@@ -451,7 +520,7 @@ a_policy_fixes_the_tenant(Config) -> on(Config, fun() ->
     await_places(1),
     act(2, [], [job(victim, [{limit, {l, victim}}])]),
     finish(started()),
-    ?assertMatch([#{status := queued}], [Job || #{kind := job} = Job <- work(1)])
+    await_rule(1, tenant_rate)
 end).
 
 %% The job on the other node keeps running, so its place stays taken.

@@ -20,7 +20,7 @@ all() -> [{group, cases}].
 groups() ->
     [{cases, [parallel], [jobs_give_up_on_three_nodes, each_kind_counts, isolated_work_counts,
                           expected_failures_are_silent, three_senders_flood_a_server,
-                          a_hung_run_drops_its_successors]}].
+                          a_hung_run_drops_its_successors, operators_see_why_a_job_waits]}].
 
 init_per_testcase(Case, Config) -> [{site, ct_site:open(Case, kind(Case))} | Config].
 
@@ -125,6 +125,29 @@ a_hung_run_drops_its_successors(Config) ->
     ?awaitMatch([_], details(Site, Node, timers_failing)),
     {ok, ok} = on(Node, fun() -> act(forever, [{cancel, tick}, {cancel_task, work}]) end),
     ?awaitMatch([], details(Site, Node, timers_failing)).
+
+operators_see_why_a_job_waits(Config) ->
+    Limit = #{concurrency => 5, per_tenant => #{rate => {1, day}}},
+    {Site, [Node]} = start(Config, ["a"], [{limits, #{mail => Limit}}]),
+    Details = fun() -> on(Node, fun() -> quorate_server_details:read(<<"ct_shop/a">>) end) end,
+    ok = on(Node, fun() ->
+        ok = persistent_term:put(ct_shop, #{timeline => true}),
+        {ok, ok} = act(a, [job(N, mail, #{limit => {mail, acme}}) || N <- [1, 2]]),
+        ?awaitMatch({ok, [#{rule := tenant_rate}]}, quorate_server:work(ct_shop:server(a))),
+        ok
+    end),
+    [begin
+         {0, Table} = ct_site:cli(Site, Node, Words ++ ["-o", "table"]),
+         ?assertMatch({match, _}, re:run(Table, "queued: tenant_rate \\(limit mail, tenant "
+                                                "acme\\), not before 2"), Table)
+     end || Words <- [["jobs", "list", "ct_shop"], ["jobs", "list", "ct_shop", "--values"],
+                      ["timeline", "ct_shop/a"], ["work", "list", "--status", "queued"]]],
+    #{outbox := [#{rule := tenant_rate, until := _, settings := Settings} = Row]} = Details(),
+    ?assertEqual(#{concurrency => 5, tenant_rate => 1, tenant_period_ms => 86400000}, Settings),
+    ?assertNot(is_map_key(tenant, Row)),
+    ok = on(Node, fun() -> ct_outbox:sleep(ct_shop:server(a)) end),
+    ok = on(Node, fun() -> quorate_server:pause_limit(mail) end),
+    ?assertMatch(#{outbox := [#{rule := paused}]}, Details()).
 
 %% An isolated server
 
