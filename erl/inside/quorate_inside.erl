@@ -167,7 +167,13 @@ put_frame(Frame, #state{channel = Channel} = State) ->
     State.
 
 order({call, Number, Request}, #state{child = Child} = State) when is_pid(Child) ->
-    Child ! {'$gen_call', {self(), {?MODULE, Number}}, Request},
+    Child ! {'$gen_call', {self(), {?MODULE, Number}},
+             case Request of
+                 {'$quorate_server' = Tag, Body, #{left := Ms} = Meta} when is_integer(Ms) ->
+                     {Tag, Body, Meta#{until => quorate_deadline:in(Ms)}};
+                 _ ->
+                     Request
+             end},
     State;
 order({message, Message}, #state{child = Child} = State) when is_pid(Child) ->
     Child ! Message,

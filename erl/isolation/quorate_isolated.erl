@@ -213,10 +213,10 @@ handle({'$gen_call', {Caller, _} = From, Request}, #proxy{calls = Before} = Prox
             _ ->
                 ok
         end,
-    send({call, Number, without_caller(Request)}, Proxy#proxy{calls = Calls});
+    send({call, Number, without_caller(Request, Caller)}, Proxy#proxy{calls = Calls});
 handle({'$gen_cast', Request}, Proxy) ->
     ok = quorate_server_use:used(),
-    pass({'$gen_cast', without_caller(Request)}, Proxy);
+    pass({'$gen_cast', without_caller(Request, self())}, Proxy);
 handle({tcp_passive, Channel}, #proxy{channel = Channel, vm = Vm} = Proxy) ->
     ok = quorate_isolated_vm:resume_reading(Vm),
     Proxy;
@@ -257,12 +257,17 @@ pass(Message, #proxy{store = Store} = Proxy) ->
 is_server(#proxy{start = {Module, _, _}}) -> Module =:= quorate_server.
 
 %% The Logger metadata of a server's caller is not for the inside, nor is the pid of a tree's.
-without_caller({'$quorate_server' = Tag, Body, #{} = Meta}) ->
-    {Tag, Body, maps:with([module, id, call, await, has_run, keep_for, idempotent, timeout, create],
-                          Meta)};
-without_caller({'$quorate_tree' = Tag, {relayed, _, Mail}, IsSaved, Ms}) ->
+%% The inside has its own clock, so it gets the time that is `left' in place of a deadline.
+without_caller({'$quorate_server' = Tag, Body, #{} = Meta}, Caller) ->
+    Kept = maps:with([module, id, call, await, has_run, keep_for, idempotent, timeout, create],
+                     Meta),
+    case Meta of
+        #{until := Until} -> {Tag, Body, Kept#{left => quorate_caller_time:left(Caller, Until)}};
+        #{} -> {Tag, Body, Kept}
+    end;
+without_caller({'$quorate_tree' = Tag, {relayed, _, Mail}, IsSaved, Ms}, _) ->
     {Tag, {relayed, unknown, Mail}, IsSaved, Ms};
-without_caller(Request) ->
+without_caller(Request, _) ->
     Request.
 
 event({checkpoint, From}, #proxy{calls = Before} = Proxy) ->

@@ -114,7 +114,8 @@ grant(Id, Pid) ->
     IsGranted.
 
 %% An available sandbox outlives the lease, and may have another owner by the next lease.
-renew(SentAt, #state{lease = Before, until = Until} = State) ->
+renew(SentAt, #state{holder = Holder, lease = Before, until = Until} = State) ->
+    ok = quorate_caller_time:note(node(Holder), SentAt),
     case quorate_lease_end:left() of
         {Left, Lease} when Before =:= undefined; Before =:= Lease ->
             Ms = min(Left, ?SESSION_MS),

@@ -37,4 +37,5 @@ init([]) ->
                               {decentralized_counters, false}]),
     ?HOLDERS = ets:new(?HOLDERS, [named_table, public, {read_concurrency, true}]),
     ?GRANTS = ets:new(?GRANTS, [named_table, public, ordered_set]),
+    ok = quorate_caller_time:new(),
     {ok, {#{}, []}}.

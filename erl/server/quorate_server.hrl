@@ -12,6 +12,8 @@
 %% `nested', an error may come as `{?NESTED, Answer, Calls}', with what became of the callback's own
 %% calls.
 %%
+%% `until' is the caller's deadline, on the monotonic clock of its node (quorate_caller_time).
+%%
 %% A call with a request `id' has `call => {Ref, Began, Timeout}', which is the same in all its
 %% copies; their `timeout' is the time that is left. `has_run': a server has told the caller so.
 -define(REQUEST, '$quorate_server').

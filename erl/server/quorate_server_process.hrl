@@ -4,6 +4,8 @@
 
 %% Messages in one batch.
 -define(BATCH_MAX, 512).
+%% The default timeout of a call.
+-define(CALL_MS, 5000).
 %% In the tag of the `From' that a callback gets.
 -define(LATER, '$quorate_server_reply').
 %% The message of the Erlang timer for the earliest durable timer.
@@ -62,6 +64,7 @@
                  timers_held = 0 :: non_neg_integer(),    % see quorate_server_overdue
                  waiting = #{} :: #{call_ref() => {Until :: integer(), [#waiter{}]}},
                  awaited = none :: quorate_server_repeats:awaited(),
+                 backlog = none :: quorate_server_backlog:backlog(),
                  started_at :: integer(),                 % monotonic
                  alarm = none :: #alarm{} | none,         % for durable timers
                  probation = none :: pid() | none,        % see quorate_server_probation

@@ -220,11 +220,11 @@ send(#call{address = #{id := Id, module := Module}, body = {cast, Request}, meta
 %% With `await' it is normal that an attempt times out, unless it is the last one.
 send(#call{address = #{id := Id}, body = Body, meta = #{await := true} = Meta} = Call, Ms)
   when Ms =:= Call#call.attempt_ms, Ms > ?ATTEMPT_MS, Ms =< ?ATTEMPT_MAX_MS ->
-    quorate_owner_call:poll_server(Id, {?REQUEST, Body, Meta}, Ms);
+    quorate_owner_call:poll_server(Id, {?REQUEST, Body, Meta#{until => Call#call.until}}, Ms);
 send(#call{address = #{id := Id}, body = Body, meta = Meta} = Call, Ms) ->
     Request = case Body of
                   {outbox, Operation} -> quorate_outbox_client:request(Operation, Meta);
-                  _ -> {?REQUEST, Body, Meta}
+                  _ -> {?REQUEST, Body, Meta#{until => Call#call.until}}
               end,
     %% Without an id each copy would run. So a `watched' call is not sent again to a slow server,
     %% only once that process has lost the sandbox.

@@ -26,9 +26,6 @@
 %% Inlined, because every write runs them.
 -compile({inline, [change/2, write/1, publish_empty/3]}).
 
-%% The default timeout of a call.
--define(CALL_MS, 5000).
-
 %% @doc Begins a batch, unless one is open.
 -spec open(#server{}) -> #server{}.
 open(#server{data = Data} = Server) -> change(Data, Server).

@@ -23,7 +23,7 @@
 %% A callback that hangs must not hold up the other suspects, or be blamed for a later crash.
 -define(WATCH_MS, 30000).
 -define(ASK_MS, 1000).
--define(CALL_MS, 5000).
+-define(MARK_MS, 5000).
 -define(NO_NODE, 0).
 
 %% @doc In place of quorate_server_loader:start/2. `Ring' fires some due timers, and saves the
@@ -130,7 +130,7 @@ count_due(#server{data = #data{store = Store}}) ->
 %% The server starts even if this fails. After `store_unavailable' the log has the change.
 set(Id, Mark) ->
     case quorate_client:repeatable(quorate, change_sandbox, [Id, #{unfinished_starts => Mark}],
-                                   ?CALL_MS) of
+                                   ?MARK_MS) of
         ok -> ok;
         {error, Reason} ->
             logger:info("quorate: server ~ts could not record its start after a crash: ~0tp",

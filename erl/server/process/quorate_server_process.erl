@@ -32,7 +32,8 @@
 -import(quorate_server_timers, [arm/1, touch/1]).
 
 %% Inlined, because every call runs them.
--compile({inline, [is_full/1, call/4, run/4, hibernate_after/2, next_for_batch/1, idle/1]}).
+-compile({inline, [is_full/1, unless_late/4, call/4, run/4, hibernate_after/2, next_for_batch/1,
+                   idle/1]}).
 
 -define(BATCH_MS, 10).
 -define(TIMERS_MAX, 64).
@@ -295,12 +296,39 @@ deduplicate(Request, Caller, #{id := _} = Meta, Before) ->
     {Found, Server} = quorate_server_repeats:find(Meta, Before),
     ok = quorate_server_health:request_found(Found, Server),
     case Found of
-        new -> call(Request, Caller, Meta, Server);
+        new -> unless_late(Request, Caller, Meta, Server);
         {done, Outcome} -> quorate_server_repeats:answer(Outcome, Caller, Meta, Server);
         {error, Reason} -> answer(Caller, {error, Reason}, Server)
     end;
 deduplicate(Request, Caller, Meta, Server) ->
-    call(Request, Caller, Meta, Server).
+    unless_late(Request, Caller, Meta, Server).
+
+%% Most calls need only one comparison.
+unless_late(Request, Caller, Meta, Server) ->
+    IsInTime = case Meta of
+                   #{until := Until, caller := Pid} when node(Pid) =:= node() ->
+                       Server#server.backlog =:= none
+                           andalso erlang:monotonic_time(millisecond) =< Until;
+                   #{} ->
+                       false
+               end,
+    case IsInTime of
+        true -> call(Request, Caller, Meta, Server);
+        false -> admit(Request, Caller, Meta, Server)
+    end.
+
+%% A caller that has time left after all sends its request again.
+admit(Request, Caller, Meta, Before) ->
+    case quorate_server_backlog:admit(Meta, Before) of
+        {run, Server} ->
+            call(Request, Caller, Meta, Server);
+        {skip, Server} ->
+            ok = send(Caller, {retry, timeout}),
+            case quorate_server_backlog:take_repetition(Meta) of
+                {ok, Message} -> handle(Message, Server);
+                none -> Server
+            end
+    end.
 
 %% The `From' of the callback leads back to this process, so that gen_server:reply/2 can't
 %% overtake the write.
