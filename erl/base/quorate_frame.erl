@@ -77,6 +77,8 @@
 -define(TIME_MAX, 253402300799999).
 %% More than a batch of a server can have.
 -define(OUTCOMES_MAX, 10000).
+%% As in quorate_server_outcomes.
+-define(FUNCTION_MAX, 128).
 -define(ITEMS_MAX, 100). % of a request of the outbox
 -define(TIMERS_MAX, 2000).
 -define(WAIT_MAX_MS, 3600000).
@@ -177,7 +179,8 @@ is_message({failed, Kind}, _) -> lists:member(Kind, [failed_calls, failed_checkp
 %% Names the keys, so that their atoms exist before such a frame is decoded.
 is_message({exception, #{callback := _, kind := _, frames := _, message := _} = Summary}, _) ->
     quorate_exception:is_summary(Summary);
-is_message({outcomes, {Kind, Outcome, Count}}, _) ->
+is_message({outcomes, {Kind, <<Function/binary>>, Outcome, Count}}, _)
+  when byte_size(Function) =< ?FUNCTION_MAX ->
     lists:member(Kind, [job, cast, task, message]) andalso is_integer(Count) andalso Count > 0
         andalso Count =< ?OUTCOMES_MAX andalso lists:member(Outcome, [succeeded, failed]);
 is_message({gave_up, Job, Function, Reason, Attempts}, _) ->

@@ -348,14 +348,16 @@ void check_server_calls_raising(const struct node *node,
 
 void check_work_given_up(const struct node *node, struct findings *findings)
 {
+    struct bytes position = bytes_of("", 0);
     struct given_up found;
-    size_t position = 0;
 
     while (server_modules_next_given_up(node, &position, &found)) {
         findings_add(
-            findings, bytes_of(NULL, 0), "%u of %u %ss of the module %s",
+            findings, bytes_of(NULL, 0), "%u of %u %ss of the module %s%s%s",
             (unsigned)found.failed, (unsigned)found.count, found.kind,
-            sandboxes_label(&(struct sandbox){.id = found.module}).text);
+            sandboxes_label(&(struct sandbox){.id = found.module}).text,
+            found.function.size > 0 ? ": " : "",
+            sandboxes_label(&(struct sandbox){.id = found.function}).text);
     }
 }
 

@@ -565,12 +565,15 @@
           "At 100 %, changes that enlarge it are refused.",                    \
           "Delete values, and keep large or numerous values in servers.")      \
     SHARE(calls_filling, limits, MEMBER, WARNING, 3000,                        \
-          "This member has 80 % of the pending calls that it allows: by "      \
-          "their number, their size, or in `await_unlock`, which may use "     \
-          "half of `requests_max`.",                                           \
-          "At 100 %, further calls get `busy`.",                               \
-          "Spread the callers over the members, or raise `requests_max`. "     \
-          "If calls are slow, look at the other findings.")                    \
+          "This member has 80 % of what it allows for its own pending "        \
+          "calls: `requests_max` calls, 512 MiB of arguments, or half of "     \
+          "`requests_max` for calls that wait for a lock, as in "              \
+          "`with_lock`, `await_unlock` and standbys. Calls to servers and "    \
+          "sandboxes don't count.",                                            \
+          "At 100 %, further calls of that kind get `busy`.",                  \
+          "Spread the callers over the members. Raise `requests_max`, "        \
+          "unless the size is the limit. If calls are slow, look at the "      \
+          "other findings.")                                                   \
     SHARE(connections_filling, limits, MEMBER, WARNING, 3000,                  \
           "This member has 80 % of the connections that it allows.",           \
           "At 100 %, no further node can connect to it.",                      \
@@ -707,12 +710,13 @@
           "`Quorate.Server.release_work(sender, :waiting)`. For a full "       \
           "outbox, retry, fail or discard its jobs.")                          \
     CHECK(work_given_up, CLUSTER, WARNING, 0,                                  \
-          "In the last ten minutes, at least three jobs, casts, tasks or "     \
-          "messages of a module have failed permanently, and a fifth of its "  \
-          "last 20.",                                                          \
-          "They are not repeated.",                                            \
-          "The view Servers of the dashboard and the workers' logs have "      \
-          "the errors. Fix the cause, and repeat the lost work. If such "      \
+          "In the last ten minutes, a job, cast, task or message has failed "  \
+          "permanently, and its function has had no success since this "       \
+          "member started, or has failed three times in a row, or in at "      \
+          "least three and a fifth of its last 20 runs within ten minutes.",   \
+          "That work is not repeated.",                                        \
+          "The view Servers of the dashboard and the workers' logs have the "  \
+          "errors. Fix the cause, and repeat the lost work. If such "          \
           "failures are expected, accept them with the setting "               \
           "`health_accepts`.")                                                 \
     CHECK(jobs_failed, CLUSTER, WARNING, 0,                                    \

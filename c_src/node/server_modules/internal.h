@@ -3,6 +3,7 @@
 #ifndef QUORATE_NODE_SERVER_MODULES_INTERNAL_H
 #define QUORATE_NODE_SERVER_MODULES_INTERNAL_H
 
+#include "base/list.h"
 #include "metrics/call_window.h"
 #include "metrics/outcomes.h"
 #include "node/calls/handlers.h"
@@ -12,7 +13,9 @@
 enum {
     SERVER_MODULES_MAX = 100,   /* further modules share the row "(other)" */
     SERVER_EXCEPTIONS_MAX = 10, /* groups of one module */
-    WORK_KINDS = 4,             /* see given_up.c */
+    WORK_FUNCTIONS_MAX =
+        8192, /* of all modules; the least used are forgotten */
+    WORK_FUNCTION_NAME_MAX = 128,
     JOB_LIMITS_MAX = 100,
     JOB_LIMIT_NAME_MAX = 64,
     SERVER_REPORT_SIZE_MAX = 256 * 1024,
@@ -34,24 +37,15 @@ struct module_exception {
     uint8_t data[];
 };
 
-/* One kind of a module's work. */
-struct module_work {
-    struct outcomes latest;
-    struct outcomes alarming; /* when too many had last failed */
-    uint64_t warn_until_ms;
-};
-
 struct module_row {
-    struct bytes name;      /* in `data` */
-    uint64_t kept_until_ms; /* for its outcomes, even if it is unused */
-    uint64_t used_ms;       /* when it last had servers, or a report */
+    struct bytes name; /* in `data` */
+    uint64_t used_ms;  /* when it last had servers, or a report */
     struct server_counts servers;
     struct module_gauges gauges;
     struct call_counts own; /* of this member's workers, since the row began */
     uint64_t cut_jobs;      /* idem */
     uint64_t failed_jobs;   /* idem */
     struct call_window window;
-    struct module_work work[WORK_KINDS];
     struct module_exception *exceptions[SERVER_EXCEPTIONS_MAX]; /* or NULL */
     uint8_t data[];
 };
@@ -84,7 +78,10 @@ struct server_modules {
     struct module_row *rows[SERVER_MODULES_MAX + 1]; /* in the order of names */
     size_t count;
     struct call_window all;
-    struct tree workers; /* of struct worker_gauges */
+    struct tree workers;          /* of struct worker_gauges */
+    struct tree functions;        /* see given_up.c */
+    struct list functions_by_use; /* the least recent first */
+    size_t function_count;
     struct job_limit limits[JOB_LIMITS_MAX];
     size_t limit_count;
     uint64_t exception_number;
@@ -109,9 +106,10 @@ void server_modules_count(struct node *node);
 void server_modules_put_gauges(struct node *node, struct bytes worker,
                                const struct gauge_share *shares, size_t count);
 
-/* given_up.c: takes the `outcomes` of a row in a report. */
-void given_up_take(struct node *node, struct module_row *row,
-                   struct bytes outcomes);
+/* given_up.c: takes the `outcomes` and `functions` of a row in a report. */
+void given_up_take(struct node *node, struct bytes module, struct bytes row);
+void given_up_open(struct server_modules *own);
+void given_up_close(struct server_modules *own);
 
 /* limits.c: takes one element of `limits` in a report. */
 void job_limits_take(struct node *node, struct bytes term);

@@ -90,7 +90,7 @@ static void take_rows(struct node *node, struct bytes worker,
             call_window_add(&node->server_modules->all, &given.counts,
                             period_ms, node->now_ms);
         }
-        given_up_take(node, row, term_get(rows.value, "outcomes"));
+        given_up_take(node, row->name, rows.value);
         if (given.gauges.timers_failing + given.gauges.waiting_work > 0) {
             shares[count++] = (struct gauge_share){row, given.gauges};
         }

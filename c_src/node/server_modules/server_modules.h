@@ -35,16 +35,18 @@ struct raising_module {
 bool server_modules_next_raising(const struct node *node, size_t *position,
                                  struct raising_module *ret_module);
 
-/* A kind of work of a module that has lately failed too often. */
+/* A function of a module that has lately failed too often. */
 struct given_up {
     struct bytes module;
-    const char *kind; /* "job", "cast", "task" or "message" */
+    struct bytes function; /* empty: all casts, or work without a name */
+    const char *kind;      /* "job", "cast", "task" or "message" */
     uint32_t failed;
     uint32_t count; /* of the last outcomes at that time */
 };
 
-/* `*position` begins with 0. */
-bool server_modules_next_given_up(const struct node *node, size_t *position,
+/* `*position` begins empty. */
+bool server_modules_next_given_up(const struct node *node,
+                                  struct bytes *position,
                                   struct given_up *ret_found);
 
 #endif

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * A module has a row while it has servers or calls, and for five more minutes.
- * After work has failed it stays longer (given_up.c). */
+ */
 #include "base/mem.h"
 #include "node/server_modules/internal.h"
 #include "registry/servers.h"
@@ -160,8 +160,7 @@ static void expire(struct server_modules *own, uint64_t now_ms)
     for (size_t i = 0; i < own->count; i++) {
         struct module_row *row = own->rows[i];
 
-        if (now_ms <= row->used_ms + UNUSED_MS ||
-            now_ms <= row->kept_until_ms) {
+        if (now_ms <= row->used_ms + UNUSED_MS) {
             own->rows[kept++] = row;
             continue;
         }
@@ -187,11 +186,13 @@ static void open_part(struct node *node)
 {
     tree_init(&node->server_modules->workers,
               offsetof(struct worker_gauges, by_worker));
+    given_up_open(node->server_modules);
 }
 
 static void close_part(struct node *node)
 {
     expire(node->server_modules, UINT64_MAX);
+    given_up_close(node->server_modules);
 }
 
 const struct part server_modules_part = {

@@ -12,7 +12,7 @@
 -export([outcomes/1, outcomes/2]).
 -export([take_counts/0, take_exceptions/0, put_report/1, has_report/0, take_report/0]).
 
--export_type([call/0, counts/0, outcomes/0]).
+-export_type([call/0, counts/0, outcomes/0, functions/0]).
 
 -opaque call() :: atomics:atomics_ref() | none
                 | {atomics:atomics_ref(), Weight :: pos_integer(), BeganUs :: integer()}.
@@ -20,11 +20,13 @@
 -type counts() :: #{calls | errors | raised | exceptions | cut_jobs | failed_jobs | job_errors
                     | sum_us => non_neg_integer(),
                     buckets => [non_neg_integer()],
-                    outcomes => #{work() => {Succeeded :: non_neg_integer(),
-                                             Failed :: non_neg_integer()}}}.
+                    outcomes => #{work() => ended()}, functions => functions()}.
+%% `outcomes' has the work that `functions' doesn't name.
+-type functions() :: #{work() => [{Function :: binary(), ended()}]}.
+-type ended() :: {Succeeded :: non_neg_integer(), Failed :: non_neg_integer()}.
 -type work() :: job | cast | task | message.
-%% Work that has ended. `failed' means that it won't be retried.
--type outcomes() :: {work(), succeeded | failed, Count :: pos_integer()}.
+%% Work that has ended. `failed' means that it won't be retried. `Function' may be empty.
+-type outcomes() :: {work(), Function :: binary(), succeeded | failed, Count :: pos_integer()}.
 
 -define(COUNTERS, ?MODULE).
 -define(PENDING, quorate_server_exceptions).
@@ -54,7 +56,7 @@
 new() ->
     _ = [persistent_term:erase(Key) || {{?MODULE, _} = Key, _} <- persistent_term:get()],
     _ = [ets:new(Table, [named_table, public]) || Table <- [?COUNTERS, ?PENDING, ?REPORT]],
-    ok.
+    quorate_function_outcomes:new().
 
 %% @doc Counts a call. The weights are primes, so that few patterns of calls repeat in step.
 -spec begin_call(#{module := module(), id := quorate:id(), scope := binary(), _ => _}) -> call().
@@ -141,8 +143,14 @@ module(Id) -> binary:copy(hd(binary:split(Id, <<"/">>))).
 %% @doc Returns the counts that are not 0, and resets them.
 -spec take_counts() -> #{Module :: binary() => counts()}.
 take_counts() ->
+    Functions = quorate_function_outcomes:take(),
+    Take = fun(Counters) when is_map_key(Counters, Functions) ->
+                   (take(Counters))#{functions => map_get(Counters, Functions)};
+              (Counters) ->
+                   take(Counters)
+           end,
     maps:from_list([{Module, Counts} || {Module, Counters} <- ets:tab2list(?COUNTERS),
-                                        Counts <- [take(Counters)], map_size(Counts) > 0]).
+                                        Counts <- [Take(Counters)], map_size(Counts) > 0]).
 
 -spec take_exceptions() -> [map()].
 take_exceptions() ->
@@ -181,10 +189,15 @@ first_call(#{module := Module, id := Id} = Address) ->
     end.
 
 add_outcomes(none, _) -> ok;
-add_outcomes(Counters, {Kind, succeeded, Count}) ->
+add_outcomes(Counters, {Kind, <<>>, succeeded, Count}) ->
     atomics:add(Counters, map_get(Kind, ?OUTCOMES), Count);
-add_outcomes(Counters, {Kind, failed, Count}) ->
-    atomics:add(Counters, map_get(Kind, ?OUTCOMES) + 1, Count).
+add_outcomes(Counters, {Kind, <<>>, failed, Count}) ->
+    atomics:add(Counters, map_get(Kind, ?OUTCOMES) + 1, Count);
+add_outcomes(Counters, {Kind, _, Outcome, Count} = Outcomes) ->
+    case quorate_function_outcomes:add(Counters, Outcomes) of
+        ok -> ok;
+        full -> add_outcomes(Counters, {Kind, <<>>, Outcome, Count})
+    end.
 
 cached_counters() ->
     case get(?MODULE) of

@@ -296,7 +296,7 @@ count_replaced(_, _, Fields, _) ->
     Fields.
 
 %% Health shows a failed job for as long as it is kept. It ends only when a new job replaces it.
-count_lost(#{at := failed}, Server) -> quorate_server_outcomes:count({job, failed, 1}, Server);
+count_lost(#{at := failed} = Job, Server) -> quorate_server_outcomes:job(Job, failed, Server);
 count_lost(_, _) -> ok.
 
 %% It is normal that a firing is dropped. But an attempt without a timeout that makes no progress
@@ -378,7 +378,7 @@ ended({ok, _} = Result, Key, Item, #server{id = Id} = Server) ->
     ok = quorate_server_waits:warn_untaken(Key, Item, Server),
     case fits(Result) of
         true ->
-            ok = quorate_server_outcomes:count({job, succeeded, 1}, Server),
+            ok = quorate_server_outcomes:job(Item, succeeded, Server),
             store(Key, move({succeed, encode(Result)}, Item), Server);
         false ->
             ok = log_end(Key, "its result is larger than 16 MiB", {limit, size},
@@ -417,7 +417,7 @@ give_up(Reason, Key, Item, Server) ->
     Noted = quorate_server_failures:note_saved_errors(Key, Item, Reason, Server),
     Finished = move({give_up, cause(Reason), encode({exit, Reason})}, Noted),
     ok = quorate_server_failures:gave_up(Key, Finished, Reason, Server),
-    ok = quorate_server_outcomes:count({job, failed, 1}, Server),
+    ok = quorate_server_outcomes:job(Item, failed, Server),
     store(Key, Finished, Server).
 
 with_error(Reason, #{on_failure := keep} = Item) ->

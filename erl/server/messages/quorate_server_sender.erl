@@ -76,8 +76,7 @@ done(Key, Sent, {ok, {ok, #{last := Last, refused := IsRefused} = Receipt}}, Bef
     Taken = [Number || Number <- Sent, Number < Last orelse Number =:= Last andalso not IsRefused],
     Removed = case Taken of
                   [] -> Before;
-                  _ -> ok = quorate_server_outcomes:count({message, succeeded, length(Taken)},
-                                                          Before),
+                  _ -> ok = quorate_server_outcomes:messages(Key, succeeded, length(Taken), Before),
                        note(fun(Outbox) -> remove(Key, lists:last(Taken), Outbox) end, Before)
               end,
     Server = plan_confirmation(Key, Receipt, Removed),
@@ -85,7 +84,7 @@ done(Key, Sent, {ok, {ok, #{last := Last, refused := IsRefused} = Receipt}}, Bef
     case {IsRefused andalso begins_with(Last, Queue), Receipt} of
         _ when Queue =:= none -> Server;
         {true, _} ->
-            ok = quorate_server_outcomes:count({message, failed, 1}, Server),
+            ok = quorate_server_outcomes:messages(Key, failed, 1, Server),
             Reason = maps:get(error, Queue, quorate_untrusted:encode(refused)),
             note_item(Key, Queue#{result => Reason}, Server);
         {false, #{waits_for := Ids}} -> wait_for(Key, Queue, Ids, Server);

@@ -20,7 +20,8 @@ all() -> [{group, cases}].
 groups() ->
     [{cases, [parallel], [jobs_give_up_on_three_nodes, each_kind_counts, isolated_work_counts,
                           expected_failures_are_silent, three_senders_flood_a_server,
-                          a_hung_run_drops_its_successors, operators_see_why_a_job_waits]}].
+                          a_hung_run_drops_its_successors, operators_see_why_a_job_waits,
+                          one_function_of_many_fails]}].
 
 init_per_testcase(Case, Config) -> [{site, ct_site:open(Case, kind(Case))} | Config].
 
@@ -38,7 +39,8 @@ jobs_give_up_on_three_nodes(Config) ->
          ok = move_here(Key),
          {ok, ok} = act(Key, [job(mail, refused, #{max_attempts => 3, backoff => {50, 50}})])
      end) || #{name := Name} = Node <- Nodes],
-    [?awaitMatch([<<"3 of 3 jobs of the module ct_shop">>], given_up(Site, Node)) || Node <- Nodes],
+    [?awaitMatch([<<"3 of 3 jobs of the module ct_shop: ct_shop:job/1">>], given_up(Site, Node))
+     || Node <- Nodes],
     Began = erlang:monotonic_time(millisecond),
     true = await(over, fun() -> timer:sleep(1000), given_up(Site, hd(Nodes)) =:= [] end),
     ?assert(erlang:monotonic_time(millisecond) - Began >= 5 * ?WINDOW_MS).
@@ -55,6 +57,27 @@ each_kind_counts(Config) ->
         cast(large, {put, binary:copy(<<0>>, 65 bsl 20)})
     end),
     ?awaitMatch([_, _, _, <<"4 of 5 casts", _/binary>>], given_up(Site, Node)).
+
+%% A single failure is enough, until that function has had a success. The isolated server has more
+%% functions than a node tells apart.
+one_function_of_many_fails(Config) ->
+    {Site, [Node]} = start(Config, ["a"], []),
+    Once = #{max_attempts => 1},
+    ok = on(Node, fun() ->
+        Others = [{job, N, {erlang, abs, [N]}} || N <- lists:seq(1, 11)],
+        {ok, ok} = act(order, [job(receipt, refused, Once), {async, fine, fun() -> ok end},
+                               {async, {label, 17}, fun() -> error(refused) end} | Others]),
+        ok
+    end),
+    Task = <<"1 of 1 tasks of the module ct_shop: label">>,
+    ?awaitMatch([<<"1 of 1 jobs of the module ct_shop: ct_shop:job/1">>, Task],
+                given_up(Site, Node)),
+    {ok, ok} = on(Node, fun() -> act(order, [job(again, mail, Once)]) end),
+    ?awaitMatch([Task], given_up(Site, Node)),
+    Jobs = [{job, N, {erlang, abs, lists:seq(0, N)}, Once} || N <- lists:seq(1, 70)],
+    {ok, ok} = on(Node, fun() -> quorate_server:call({?MODULE, 1}, Jobs, 60000) end),
+    ?awaitMatch(true, lists:member(<<"6 of 6 jobs of the module lost_work_SUITE">>,
+                                   given_up(Site, Node))).
 
 isolated_work_counts(Config) ->
     {Site, [Node]} = start(Config, ["a"], [{health_accepts, #{?MODULE => [job]}}]),
@@ -80,10 +103,10 @@ expected_failures_are_silent(Config) ->
          end || Key <- [a, b, c]],
         fail_each_kind(shop)
     end),
-    ?awaitMatch([<<"3 of 7 jobs of the module ct_shop">>], given_up(Site, Node)),
+    ?awaitMatch([<<"3 of 4 jobs of the module ct_shop: ct_shop:job/1">>], given_up(Site, Node)),
     %% A kept job is lost once a new job replaces it.
     {ok, ok} = on(Node, fun() -> act(a, [job(kept, forever, #{if_exists => replace})]) end),
-    ?awaitMatch([<<"4 of 8 jobs of the module ct_shop">>], given_up(Site, Node)),
+    ?awaitMatch([<<"4 of 5 jobs of the module ct_shop", _/binary>>], given_up(Site, Node)),
     {ok, ok} = on(Node, fun() -> act(a, [{cancel_task, kept}]) end),
     ?assertMatch({error, "quorate: health_accepts has the unknown kind jobs for mail" ++ _},
                  quorate_accepted:check_health(#{mail => [jobs]})).

@@ -204,6 +204,56 @@ static void invalid_rows_are_skipped(void **state)
     assert_int_equal(f->node->counters.unknown_messages, 10);
 }
 
+static size_t count_given_up(const struct fixture *f, struct given_up *last)
+{
+    struct bytes position = bytes_of("", 0);
+    size_t count = 0;
+
+    while (server_modules_next_given_up(f->node, &position, last)) {
+        count++;
+    }
+    return count;
+}
+
+static void outcomes_count_for_each_function(void **state)
+{
+    struct fixture *f = *state;
+    struct given_up found;
+
+    report(f,
+           "#{module => \"A\", outcomes => #{cast => {9, 0}}, functions => "
+           "#{job => [{\"good\", {11, 0}}, {\"bad\", {0, 1}}, {bad, 1}]}}",
+           "");
+    assert_int_equal(count_given_up(f, &found), 1);
+    assert_true(bytes_equal(found.module, bytes_of_string("A")));
+    assert_true(bytes_equal(found.function, bytes_of_string("bad")));
+    /* A success is remembered for longer than its module. */
+    pass(f, 86400000);
+    assert_has(view(f, ""), "modules=>[]");
+    report(f, "#{module => \"A\", functions => #{job => [{\"good\", {0, 1}}]}}",
+           "");
+    assert_int_equal(count_given_up(f, &found), 0);
+    report(f, "#{module => \"B\", outcomes => #{cast => {0, 1}}}", "");
+    assert_int_equal(count_given_up(f, &found), 1);
+    assert_string_equal(found.kind, "cast");
+}
+
+static void functions_are_bounded(void **state)
+{
+    struct fixture *f = *state;
+    struct given_up found;
+    char row[128];
+
+    for (int i = 0; i < WORK_FUNCTIONS_MAX + 10; i++) {
+        (void)snprintf(
+            row, sizeof(row),
+            "#{module => \"A\", functions => #{job => [{\"f%d\", {0, 1}}]}}",
+            i);
+        report(f, row, "");
+    }
+    assert_int_equal(count_given_up(f, &found), WORK_FUNCTIONS_MAX);
+}
+
 #define ALONE(test) \
     cmocka_unit_test_setup_teardown(test, fixture_alone, fixture_close)
 
@@ -216,6 +266,8 @@ int main(void)
         ALONE(a_report_replaces_the_gauges_of_its_worker),
         ALONE(exceptions_are_grouped_and_bounded),
         ALONE(invalid_rows_are_skipped),
+        ALONE(outcomes_count_for_each_function),
+        ALONE(functions_are_bounded),
     };
 
     return cmocka_run_group_tests_name("server_modules", tests, NULL, NULL);
