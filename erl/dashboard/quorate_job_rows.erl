@@ -5,7 +5,7 @@
 %% always shown that way, since formatting them could run its code.
 -module(quorate_job_rows).
 
--export([jobs/2, job/2, group/2, server/1, name/2, event_value/3, in_doubt/3]).
+-export([jobs/2, job/2, group/2, server/1, key/1, name/2, event_value/3, in_doubt/3]).
 
 -define(STEPS_MAX, 10).
 -define(NAME_MAX, 100).
@@ -45,6 +45,10 @@ group(#{label := Label} = Group, HasDetails) ->
 -spec server({quorate:id(), Reason :: binary()}) -> map().
 server({Id, Reason}) -> #{server => Id, key => key(Id), reason => Reason}.
 
+%% @doc Percent-encodes an id, which need not be UTF-8.
+-spec key(quorate:id()) -> binary().
+key(Id) -> << <<(escape(Byte))/binary>> || <<Byte>> <= Id >>.
+
 %% @doc For the name of a job, a step or a signal.
 -spec name(term(), HasDetails :: boolean()) -> binary() | undefined.
 name(Name, HasDetails) when not HasDetails; is_atom(Name); ?MARKED(Name) ->
@@ -73,9 +77,6 @@ in_doubt(Steps, Max, HasDetails) ->
 cut(undefined, _) -> undefined;
 cut(Text, Max) -> quorate_untrusted:text(Text, Max).
 
-%% As dashboard_put_key() of the members.
-key(Id) -> << <<(escape(Byte))/binary>> || <<Byte>> <= Id >>.
-
 escape(Byte) when Byte >= $a, Byte =< $z; Byte >= $A, Byte =< $Z; Byte >= $0, Byte =< $9;
                   Byte =:= $-; Byte =:= $.; Byte =:= $_; Byte =:= $~ ->
     <<Byte>>;
@@ -84,7 +85,7 @@ escape(Byte) ->
 
 field(Key, Name, HasDetails) when Key =:= name; Key =:= wait; Key =:= waits_for ->
     #{Key => name(Name, HasDetails)};
-field(steps, Steps, HasDetails) ->
+field(step_order, Steps, HasDetails) ->
     #{step_count => length(Steps), steps => names(Steps, HasDetails)};
 field(signals, Signals, HasDetails) ->
     #{signal_count => length(Signals), signals => names(Signals, HasDetails)};
@@ -114,12 +115,15 @@ field(_, _, _) ->
 
 %% What an operator most likely looks for comes first.
 values(#{values := #{steps := Steps, step_errors := Errors, signals := Signals} = Values,
-         name := Job, call := {_, _, _}}, Room, Until) ->
-    Sorted = fun(Map) -> lists:sort(maps:to_list(Map)) end,
+         name := Job, call := {_, _, _}, step_order := Order}, Room, Until) ->
+    InOrder = fun(Kind, Saved) ->
+                      [{Kind, Name, Value} || Name <- Order, #{Name := Value} <- [Saved]]
+              end,
     All = [{result, Job, Result} || Result <- maps:values(maps:with([result], Values))]
-        ++ [{error, Name, Error} || {Name, Error} <- Sorted(Errors)]
-        ++ [{signal, Name, Value} || {Name, Kept} <- Sorted(Signals), Value <- Kept]
-        ++ [{step, Name, Value} || {Name, Value} <- Sorted(Steps)],
+        ++ InOrder(error, Errors)
+        ++ [{signal, Name, Value} || {Name, Kept} <- lists:sort(maps:to_list(Signals)),
+                                     Value <- Kept]
+        ++ InOrder(step, Steps),
     Max = max(?VALUE_MIN, min(?VALUE_MAX, Room div (2 * length(All) + 1))),
     Shown = try quorate_remote:run(fun() -> fitting(All, Max, Room) end,
                                    quorate_deadline:timeout(Until))

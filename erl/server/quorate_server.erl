@@ -188,7 +188,8 @@
                         label := binary(), function := binary(), call := term(), status := atom(),
                         attempts := non_neg_integer(), failures := non_neg_integer(),
                         since := integer(), steps := [term()], reason => binary(), error => term(),
-                        signals := [term()], values => map(), options => map(),
+                        step_order := [term()], signals := [term()],
+                        values => map(), options => map(),
                         in_doubt => [step_in_doubt()], next_step_in_doubt => true,
                         failed_at => integer(), atom() => term()}.
 -type job_page() :: #{jobs := [listed_job()], next := binary() | undefined,

@@ -1016,7 +1016,8 @@ defmodule Quorate.Server do
     * `:server`, `:key`, `:id` - the server's id and key, and the job's id.
     * `:name`, `:call` - its name, and its `{module, function, args}`.
     * `:steps`, `:signals` - the names of its saved steps and waits, and of the signals that no wait
-      has taken. Both are sorted by name, not by time.
+      has taken. Both are sorted by name. `:step_order` has the steps and waits in the order in
+      which they were saved.
     * `:label`, `:function` - its label and function, as text.
     * `:status`, `:attempts`, `:failures` - its status, the attempts that count toward
       `max_attempts`, and its failures in a row.

@@ -170,7 +170,7 @@ change(count, _, #{attempts := Attempts} = Job) ->
 %% Progress makes this attempt the first one again.
 change({save_step, Name, {Kind, Bytes, HasEvents}}, _, Before) ->
     Job = put_step(case Kind of value -> steps; error -> step_errors end, Name, Bytes,
-                   Before#{attempts := 1, failures := 0}),
+                   put_last(Name, Before#{attempts := 1, failures := 0})),
     case HasEvents of
         true -> put_step(step_events, Name, true, Job);
         false -> Job
@@ -181,7 +181,7 @@ change({await, #{name := Name} = Wait}, _, Before) ->
     maps:without([reason, error], Job#{at := awaiting, wait => Wait, attempts := 0, failures := 0});
 change({end_wait, Result}, Now, #{wait := #{name := Name} = Wait} = Before) ->
     Passed = maps:remove(wait, without([Name], waits, Before#{passed => Wait})),
-    case put_step(steps, Name, Result, Passed) of
+    case put_step(steps, Name, Result, put_last(Name, Passed)) of
         #{at := awaiting} = Job -> quorate_outbox:postpone(Now, 0, Job#{woke_at => Now});
         #{at := running} = Job -> Job#{attempts := 1, failures := 0};
         #{at := held} = Job -> Job
@@ -228,8 +228,9 @@ correct(job_options, Changes, Job) ->
 %% Kept signals stay. An empty list only says that its wait has taken one.
 correct(forget, Names, Job) ->
     Taken = [Name || {Name, []} <- maps:to_list(maps:with(Names, maps:get(signals, Job, #{})))],
-    lists:foldl(fun(Field, Before) -> without(Names, Field, Before) end,
-                without(Taken, signals, leave_wait(Job)), [steps, step_errors, step_events, waits]).
+    renumber(lists:foldl(fun(Field, Before) -> without(Names, Field, Before) end,
+                         without(Taken, signals, leave_wait(Job)),
+                         [steps, step_errors, step_events, order, waits])).
 
 %% The job has to run for its forgotten steps. When it is back at this wait, the deadline is still
 %% the same.
@@ -253,7 +254,16 @@ uncount(#{attempts := Attempts} = Job) -> Job#{attempts := Attempts - 1}.
 
 put_step(Field, Name, Value, Job) -> Job#{Field => (maps:get(Field, Job, #{}))#{Name => Value}}.
 
+put_last(Name, Job) -> put_step(order, Name, map_size(maps:get(order, Job, #{})) + 1, Job).
+
+%% Closes the gaps of forgotten steps, so that put_last/2 needs only the count.
+renumber(#{order := Order} = Job) ->
+    Sorted = lists:enumerate(lists:keysort(2, maps:to_list(Order))),
+    Job#{order := maps:from_list([{Name, Position} || {Position, {Name, _}} <- Sorted])};
+renumber(Job) ->
+    Job.
+
 %% The steps stay for quorate_server:ended_steps/0.
 finish(Result, Now, Job) ->
-    maps:without([step_errors, step_events, error, failed_at, raised, signals, wait, waits],
+    maps:without([step_errors, step_events, order, error, failed_at, raised, signals, wait, waits],
                  Job#{at := Now, result => Result}).

@@ -15,11 +15,16 @@
 -define(HINT, <<"a step has saved this error, so a plain retry raises it again; give the step's "
                 "name to retry_jobs in the option forget">>).
 
-%% @doc Returns the keys `steps' and `signals', and after a saved error `failed_steps' and `hint'.
+%% @doc Returns the keys `steps', `step_order' and `signals', and after a saved error
+%% `failed_steps' and `hint'. Steps that 0.13 has saved have no position, and come first.
 -spec names(quorate_outbox:item(), decode()) -> map().
 names(Job, Decode) ->
     Sorted = fun(Names) -> lists:sort(lists:map(Decode, Names)) end,
-    Row = #{steps => Sorted(steps(Job)), signals => Sorted(maps:keys(signals(Job)))},
+    Order = maps:get(order, Job, #{}),
+    InOrder = [Step || {_, Step} <- lists:sort([{maps:get(Name, Order, 0), Decode(Name)}
+                                                || Name <- steps(Job)])],
+    Row = #{steps => lists:sort(InOrder), step_order => InOrder,
+            signals => Sorted(maps:keys(signals(Job)))},
     case failed_steps(Job, Decode) of
         [] -> Row;
         Failed -> Row#{failed_steps => Sorted(Failed), hint => ?HINT}

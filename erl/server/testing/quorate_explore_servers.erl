@@ -45,7 +45,7 @@ started(#{id := Id} = Address, Pid, Before) ->
 -spec summary(quorate_server_value:store()) -> summary().
 summary(Store) ->
     {maps:remove('$outbox', quorate_server_value:timers(Store)),
-     [{Key, maps:without([call, steps, step_errors, messages, result, signals], Item)}
+     [{Key, maps:without([call, steps, step_errors, order, messages, result, signals], Item)}
       || {Key, Item} <- quorate_outbox:items(quorate_server_value:outbox(Store))],
      not quorate_server_value:has_unsaved_outbox(Store)}.
 

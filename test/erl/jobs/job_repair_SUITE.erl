@@ -20,8 +20,8 @@ suite() -> [{timetrap, {seconds, 120}}].
 all() -> [{group, local}, {group, member}].
 
 groups() ->
-    [{local, [], [values_are_listed, values_are_bounded, a_printed_error_is_hidden,
-                  a_forgotten_step_keeps_its_key,
+    [{local, [], [values_are_listed, steps_are_listed_in_order, values_are_bounded,
+                  a_printed_error_is_hidden, a_forgotten_step_keeps_its_key,
                   a_saved_error_is_named, a_rescued_error_is_not_named,
                   a_forgotten_wait_needs_a_new_signal, only_a_forgotten_wait_gets_a_new_deadline,
                   only_given_options_change, a_changed_limit_frees_its_permit,
@@ -98,6 +98,19 @@ values_are_listed(Config) -> on(Config, fun() ->
                     values := #{steps := #{{charge, 1} := receipt, w := {ok, yes}},
                                 step_errors := #{ship := {error, refused, [_ | _]}},
                                 signals := #{<<"w">> := [1, 2]}, truncated := []}}], listed(1))
+end).
+
+%% A step that runs again after it was forgotten comes last.
+steps_are_listed_in_order(Config) -> on(Config, fun() ->
+    Run = start(1, ?KEEP),
+    _ = [step(Run, Name, ok) || Name <- [z, y, x]],
+    raise_in_step(Run, b, refused),
+    fail(1, Run),
+    ?assertMatch([#{steps := [b, x, y, z], step_order := [z, y, x, b]}], listed(1)),
+    retry(1, #{forget => [z, y]}),
+    {Next, _} = next(j),
+    _ = [step(Next, Name, ok) || Name <- [z, a]],
+    ?assertMatch([#{step_order := [x, b, z, a]}], listed(1))
 end).
 
 values_are_bounded(Config) -> on(Config, fun() ->
