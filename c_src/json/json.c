@@ -2,6 +2,7 @@
  * Converts terms to JSON, with an explicit stack for nested ones. */
 #include "json/json.h"
 
+#include "base/ascii.h"
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
@@ -26,6 +27,12 @@ struct level {
     bool is_first;
     bool is_in_reason;
     const char *shown; /* the fields of a struct in a reason; NULL: all */
+};
+
+/* What is written of maps, as in json_put_with_keys(). Both may be NULL. */
+struct selection {
+    const char *fields;
+    const char *id_field;
 };
 
 /* --- Simple terms --------------------------------------------------------- */
@@ -55,6 +62,21 @@ void json_put_string(struct buf *text, struct bytes bytes)
         bytes = bytes_of(bytes.data + size, bytes.size - size);
     }
     buf_put_u8(text, '"');
+}
+
+void json_put_percent(struct buf *text, struct bytes bytes)
+{
+    for (size_t i = 0; i < bytes.size; i++) {
+        uint8_t byte = bytes.data[i];
+
+        if ((ascii_lower(byte) >= 'a' && ascii_lower(byte) <= 'z') ||
+            (byte >= '0' && byte <= '9') || byte == '-' || byte == '_' ||
+            byte == '.') {
+            buf_put_u8(text, byte);
+        } else {
+            buf_printf(text, "%%%02X", (unsigned)byte);
+        }
+    }
 }
 
 static int put_integer(struct buf *text, struct etf_reader *reader)
@@ -392,8 +414,28 @@ static void note_reason(struct level *level, bool is_in_reason,
     }
 }
 
+/* Writes "key" into a container that has just begun, if it has an id. */
+static void put_id_key(struct buf *text, struct level *level,
+                       const char *id_field, struct etf_reader before)
+{
+    struct bytes raw;
+    struct bytes id;
+
+    if (id_field == NULL || level->kind != LEVEL_OBJECT ||
+        etf_read_raw(&before, &raw) != 0) {
+        return;
+    }
+    id = term_get_binary(raw, id_field);
+    if (id.size > 0) {
+        buf_printf(text, "\"key\":\"");
+        json_put_percent(text, id);
+        buf_put_u8(text, '"');
+        level->is_first = false;
+    }
+}
+
 static int walk(struct buf *text, struct level *levels, size_t level_count,
-                const char *fields, enum style style)
+                struct selection selection, enum style style)
 {
     size_t depth = 1;
     int rv = 0;
@@ -406,7 +448,7 @@ static int walk(struct buf *text, struct level *levels, size_t level_count,
         if (reader == NULL) {
             buf_put_u8(text, level->kind == LEVEL_OBJECT ? '}' : ']');
             depth--;
-        } else if (is_left_out(level, fields) ||
+        } else if (is_left_out(level, selection.fields) ||
                    is_left_out(level, level->shown)) {
             level->left--;
             rv = etf_skip(reader);
@@ -421,6 +463,7 @@ static int walk(struct buf *text, struct level *levels, size_t level_count,
 
             rv = put_element(text, reader, &levels[depth], &has_begun);
             if (has_begun) {
+                put_id_key(text, &levels[depth], selection.id_field, before);
                 note_reason(&levels[depth++], level->is_in_reason, style,
                             before);
             }
@@ -429,8 +472,9 @@ static int walk(struct buf *text, struct level *levels, size_t level_count,
     return rv;
 }
 
-static int put_term(struct buf *text, struct bytes raw, const char *fields,
-                    enum style style, bool is_reason)
+static int put_term(struct buf *text, struct bytes raw,
+                    struct selection selection, enum style style,
+                    bool is_reason)
 {
     /* An answer has further levels around the deepest value. */
     const size_t level_count = ETF_DEPTH_MAX + ETF_ENVELOPE_DEPTH + 1;
@@ -446,7 +490,8 @@ static int put_term(struct buf *text, struct bytes raw, const char *fields,
     rv = put_element(text, &reader, &levels[0], &has_begun);
     if (rv == 0 && has_begun) {
         note_reason(&levels[0], is_reason, style, etf_reader_of(raw));
-        rv = walk(text, levels, level_count, fields, style);
+        put_id_key(text, &levels[0], selection.id_field, etf_reader_of(raw));
+        rv = walk(text, levels, level_count, selection, style);
     }
     mem_free(levels);
     return rv != 0 ? rv : buf_error(text);
@@ -454,17 +499,24 @@ static int put_term(struct buf *text, struct bytes raw, const char *fields,
 
 int json_put_term(struct buf *text, struct bytes raw)
 {
-    return put_term(text, raw, NULL, STYLE_TERM, false);
+    return put_term(text, raw, (struct selection){}, STYLE_TERM, false);
 }
 
 int json_put_reason(struct buf *text, struct bytes raw)
 {
-    return put_term(text, raw, NULL, STYLE_TERM, true);
+    return put_term(text, raw, (struct selection){}, STYLE_TERM, true);
 }
 
 int json_put_fields(struct buf *text, struct bytes raw, const char *fields)
 {
-    return put_term(text, raw, fields, STYLE_TERM, false);
+    return json_put_with_keys(text, raw, fields, NULL);
+}
+
+int json_put_with_keys(struct buf *text, struct bytes raw, const char *fields,
+                       const char *id_field)
+{
+    return put_term(text, raw, (struct selection){fields, id_field}, STYLE_TERM,
+                    false);
 }
 
 static int put_data(struct buf *text, struct bytes raw, enum style style)
@@ -473,7 +525,7 @@ static int put_data(struct buf *text, struct bytes raw, enum style style)
 
     return put_as_data(text, &reader, style)
                ? buf_error(text)
-               : put_term(text, raw, NULL, style, false);
+               : put_term(text, raw, (struct selection){}, style, false);
 }
 
 int json_put_data(struct buf *text, struct bytes raw)

@@ -26,6 +26,12 @@
 [[nodiscard]] int json_put_fields(struct buf *text, struct bytes raw,
                                   const char *fields);
 
+/* As json_put_fields(); NULL selects all fields. A string can't tell UTF-8 from
+ * Latin-1, so each map with a binary under `id_field` also gets "key": that
+ * binary, percent-encoded. */
+[[nodiscard]] int json_put_with_keys(struct buf *text, struct bytes raw,
+                                     const char *fields, const char *id_field);
+
 /* As json_put_term(), for the data of an application: Elixir's `nil` becomes
  * null, too, and numbers keep all their digits. json_exact.h tells whether
  * anything is lost. */
@@ -37,6 +43,9 @@
 /* Appends a string with quotes. Invalid UTF-8 is read as Latin-1. Characters
  * that control a terminal are escaped. */
 void json_put_string(struct buf *text, struct bytes bytes);
+
+/* Appends bytes percent-encoded, without quotes. */
+void json_put_percent(struct buf *text, struct bytes bytes);
 
 /* Appends a term as readable text without quotes, and skips it. ERR_BADARG: a
  * list, tuple or map. */

@@ -87,10 +87,10 @@ plus(Buckets, []) -> Buckets;
 plus([_ | _] = These, Those) -> lists:zipwith(fun plus/2, These, Those);
 plus(This, That) -> This + That.
 
-add_exception(#{group := Group} = New, Exceptions) ->
+add_exception(#{group := Group, id := Id} = New, Exceptions) ->
     {Same, Others} = lists:partition(fun(#{group := Each}) -> Each =:= Group end, Exceptions),
     [New#{count := lists:sum([Count || #{count := Count} <- [New | Same]]), worker => node(),
-          time => os:system_time(millisecond)} | Others].
+          time => os:system_time(millisecond), key => quorate_job_rows:key(Id)} | Others].
 
 row(Selected, Servers, Slot, #window{newest = Newest} = Window) ->
     Minute = slots(Selected, Slot - ?MINUTE_SLOTS, Slot, Window),

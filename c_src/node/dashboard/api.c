@@ -27,6 +27,7 @@ struct source {
 struct path {
     const char *name;
     struct source source; /* for a row without a page */
+    const char *id_field; /* of its maps that need a "key" for links */
     void (*page)(struct node *node, const struct http_request *request,
                  struct http_answer *answer);
 };
@@ -43,7 +44,8 @@ void dashboard_refuse(struct http_answer *answer, unsigned status,
 
 /* Appends the answer of a function. `argument` is a raw term, or empty. */
 static void put_answer(struct node *node, const struct source *source,
-                       struct bytes argument, struct buf *body)
+                       const char *id_field, struct bytes argument,
+                       struct buf *body)
 {
     struct api_request api;
     struct buf arguments;
@@ -68,8 +70,9 @@ static void put_answer(struct node *node, const struct source *source,
         ensure(handler_answer(node, &api, result));
         rv = buf_error(result);
     }
-    body->error =
-        rv != 0 ? rv : json_put_fields(body, buf_bytes(result), source->fields);
+    body->error = rv != 0 ? rv
+                          : json_put_with_keys(body, buf_bytes(result),
+                                               source->fields, id_field);
     result_end(node);
     buf_close(&arguments);
 }
@@ -95,7 +98,7 @@ static void page_metrics(struct node *node, const struct http_request *request,
     buf_printf(&answer->body, "{\"uptime_ms\":%llu,\"history\":",
                (unsigned long long)(node->now_ms - node->started_ms));
     if (buf_error(&answer->body) == 0) {
-        put_answer(node, &source, buf_bytes(&options), &answer->body);
+        put_answer(node, &source, NULL, buf_bytes(&options), &answer->body);
     }
     buf_printf(&answer->body, "}");
     buf_close(&options);
@@ -118,10 +121,11 @@ static void page_violations(struct node *node,
     violations_put(node, id, VIOLATIONS_SHOWN, rows);
     rv = buf_error(rows);
     answer->body.error =
-        rv != 0 ? rv
-                : json_put_fields(&answer->body, buf_bytes(rows),
-                                  "sandbox kind object count worker first "
-                                  "last");
+        rv != 0
+            ? rv
+            : json_put_with_keys(&answer->body, buf_bytes(rows),
+                                 "sandbox kind object count worker first last",
+                                 "sandbox");
     result_end(node);
 }
 
@@ -141,7 +145,7 @@ static void page_config_history(struct node *node,
     pair_u64(&map, "limit", CONFIG_CHANGES_SHOWN);
     answer->body.error = buf_error(&options);
     if (buf_error(&options) == 0) {
-        put_answer(node, &source, buf_bytes(&options), &answer->body);
+        put_answer(node, &source, NULL, buf_bytes(&options), &answer->body);
     }
     buf_close(&options);
 }
@@ -173,9 +177,11 @@ static const struct path paths[] = {
                            "name member up serves standing sandboxes capacity "
                            "committed load cpu memory run_queue cpu_pressure "
                            "memory_pressure age_ms silent_ms labels"}},
-    {"heaviest", .source = {"quorate", "heaviest",
-                            "memory reductions messages state cpu missing id "
-                            "worker value"}},
+    {"heaviest",
+     .source = {"quorate", "heaviest",
+                "memory reductions messages state cpu missing id "
+                "worker value"},
+     .id_field = "id"},
     {"capacity",
      .source =
          {"quorate", "capacity",
@@ -251,7 +257,8 @@ void dashboard_write_page(struct node *node, const struct http_request *request,
     } else if (paths[i].page != NULL) {
         paths[i].page(node, request, answer);
     } else {
-        put_answer(node, &paths[i].source, bytes_of(NULL, 0), &answer->body);
+        put_answer(node, &paths[i].source, paths[i].id_field, bytes_of(NULL, 0),
+                   &answer->body);
     }
 }
 

@@ -111,10 +111,6 @@ void dashboard_refuse(struct http_answer *answer, unsigned status,
                                      struct http_answer *answer,
                                      struct bytes *ret_id);
 
-/* Appends an id as a query has it. Unlike a JSON string, that is exact also for
- * ids that are not UTF-8. */
-void dashboard_put_key(struct buf *body, struct bytes id);
-
 /* Appends the object of a sandbox, without its closing brace. */
 void dashboard_begin_sandbox(struct buf *body, const struct sandbox *sandbox);
 

@@ -31,7 +31,7 @@ static void put_lock(struct node *node, const struct sandbox *lock,
     if (buf_error(body) == 0) {
         buf_truncate(body, body->size - 1); /* the closing brace */
         buf_printf(body, ",\"key\":\"");
-        dashboard_put_key(body, lock->id);
+        json_put_percent(body, lock->id);
         buf_printf(body, "\"}");
     }
 }
@@ -53,7 +53,7 @@ static void put_page(struct node *node, struct sandbox_walk *walk,
     last = lock != NULL ? last : walk->page.last;
     if (last.size > 0) {
         buf_printf(body, "],\"next\":\"");
-        dashboard_put_key(body, last);
+        json_put_percent(body, last);
         buf_printf(body, "\"");
     } else {
         buf_printf(body, "],\"next\":null");

@@ -28,27 +28,12 @@ static const char *name_of(bool value)
     return value ? "true" : "false";
 }
 
-void dashboard_put_key(struct buf *body, struct bytes id)
-{
-    for (size_t i = 0; i < id.size; i++) {
-        uint8_t byte = id.data[i];
-
-        if ((ascii_lower(byte) >= 'a' && ascii_lower(byte) <= 'z') ||
-            (byte >= '0' && byte <= '9') || byte == '-' || byte == '_' ||
-            byte == '.') {
-            buf_put_u8(body, byte);
-        } else {
-            buf_printf(body, "%%%02X", (unsigned)byte);
-        }
-    }
-}
-
 void dashboard_begin_sandbox(struct buf *body, const struct sandbox *sandbox)
 {
     buf_printf(body, "{\"id\":");
     json_put_string(body, sandbox->id);
     buf_printf(body, ",\"key\":\"");
-    dashboard_put_key(body, sandbox->id);
+    json_put_percent(body, sandbox->id);
     buf_printf(body,
                "\",\"status\":\"%s\",\"epoch\":%llu,\"moving\":%s,"
                "\"pinned\":%s,\"worker\":",

@@ -22,7 +22,9 @@ void dashboard_servers(struct node *node, const struct http_request *request,
                             view);
     rv = buf_error(view);
     answer->body.error =
-        rv != 0 ? rv : json_put_term(&answer->body, buf_bytes(view));
+        rv != 0
+            ? rv
+            : json_put_with_keys(&answer->body, buf_bytes(view), NULL, "id");
     result_end(node);
 }
 
@@ -55,7 +57,7 @@ static void put_keys(struct sandbox_walk *walk, struct bytes status,
     last = sandbox != NULL ? last : walk->page.last;
     if (last.size > 0) {
         buf_printf(body, "],\"next\":\"");
-        dashboard_put_key(body, last);
+        json_put_percent(body, last);
         buf_printf(body, "\"}");
     } else {
         buf_printf(body, "],\"next\":null}");

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * json/json: every kind of term as JSON. */
 #include "base/mem.h"
+#include "etf/build.h"
 #include "etf/limits.h"
 #include "etf/writer.h"
 #include "lib/test.h"
@@ -196,6 +197,25 @@ static void only_named_fields_are_written(void **state)
         "{\"rows\":[{\"zone\":\"spec\",\"id\":[1],\"q@h\":[3]}]}");
 }
 
+static void an_id_gets_its_exact_key(void **state)
+{
+    struct fixture *fixture = *state;
+    struct term_map map = term_map_begin(&fixture->term);
+
+    pair_binary(&map, "id", bytes_of_string("a/\xff"));
+    map = pair_map(&map, "inner");
+    pair_binary(&map, "id", bytes_of_string("\xc3\xbf"));
+    map = pair_map(&map, "inner");
+    pair_atom(&map, "id", "undefined");
+    assert_ok(json_put_with_keys(&fixture->text, buf_bytes(&fixture->term),
+                                 NULL, "id"));
+    buf_put_u8(&fixture->text, 0);
+    assert_string_equal((char *)fixture->text.data,
+                        "{\"key\":\"a%2F%FF\",\"id\":\"a/\\u00ff\","
+                        "\"inner\":{\"key\":\"%C3%BF\",\"id\":\"\xc3\xbf\","
+                        "\"inner\":{\"id\":null}}}");
+}
+
 int main(void)
 {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
@@ -204,6 +224,7 @@ int main(void)
         TEST(strings_are_escaped),
         TEST(containers_nest),
         TEST(only_named_fields_are_written),
+        TEST(an_id_gets_its_exact_key),
         TEST(character_lists_are_arrays),
         TEST(keys_that_are_containers_are_only_named),
         TEST(improper_lists_are_only_named),
