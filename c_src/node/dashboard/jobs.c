@@ -7,6 +7,7 @@
 #include "etf/build.h"
 #include "etf/term.h"
 #include "node/calls/requests.h"
+#include "node/consensus/consensus.h"
 #include "node/dashboard/internal.h"
 #include "node/workers/surveys.h"
 
@@ -14,10 +15,6 @@
 
 /* A worker answers within a second. */
 enum { CALL_MS = 4000, PAGE_MS = 2400 };
-
-static const char no_answer[] =
-    "no worker has answered; this needs a running worker of Quorate 0.7 or "
-    "later; during an upgrade, finish that first";
 
 /* Without `arguments`, `message`, `value`, `values` and `options`, which
  * workers don't send here anyway. */
@@ -30,6 +27,16 @@ static const char fields[] =
     "in_doubt in_doubt_count idempotency_key next_step_in_doubt "
     "rule settings concurrency rate period_ms tenant_concurrency tenant_rate "
     "tenant_period_ms paused";
+
+static struct bytes why_no_answer(const struct node *node)
+{
+    return bytes_of_string(
+        consensus_can_write(node)
+            ? "no worker has answered, and only workers can read jobs; see "
+              "`quorate workers`"
+            : "this member has no majority, so jobs can't be read; see "
+              "`quorate health`");
+}
 
 /* Only the worker that has begun a run knows it. A new run goes to any worker,
  * preferably to one that runs servers. NULL: there is none. */
@@ -66,9 +73,9 @@ static void finish_call(struct node *node, struct request *request,
     if (answer.size > 0) {
         etf_put_raw(result_begin(node), answer);
     } else {
-        TERM_PUT_TUPLE(result_begin(node), OF_ATOM("error"),
-                       OF_TUPLE(OF_ATOM("no_answer"),
-                                OF_BINARY(bytes_of_string(no_answer))));
+        TERM_PUT_TUPLE(
+            result_begin(node), OF_ATOM("error"),
+            OF_TUPLE(OF_ATOM("no_answer"), OF_BINARY(why_no_answer(node))));
     }
     request_finish(node, request);
 }
@@ -105,7 +112,8 @@ void dashboard_start_jobs(struct node *node, struct request *request)
 
 /* --- /api/jobs ------------------------------------------------------------ */
 
-static void put_page(struct http_answer *page, struct bytes answer)
+static void put_page(const struct node *node, struct http_answer *page,
+                     struct bytes answer)
 {
     struct bytes value = term_untag(answer, "ok");
     struct bytes error = term_untag(answer, "error");
@@ -124,7 +132,7 @@ static void put_page(struct http_answer *page, struct bytes answer)
     buf_printf(&page->body, ",\"message\":");
     json_put_string(&page->body, reason.size > 0
                                      ? term_binary(term_at(error, 1))
-                                     : bytes_of_string(no_answer));
+                                     : why_no_answer(node));
     buf_printf(&page->body, "}");
 }
 
@@ -135,7 +143,7 @@ static void answered(struct node *node, void *user, struct bytes worker,
 
     (void)worker;
     if (page != NULL) {
-        put_page(page, answer);
+        put_page(node, page, answer);
     }
 }
 
@@ -177,6 +185,6 @@ void dashboard_jobs(struct node *node, const struct http_request *request,
     }
     answer->is_pending = survey.user != NULL;
     if (!answer->is_pending) {
-        put_page(answer, bytes_of(NULL, 0));
+        put_page(node, answer, bytes_of(NULL, 0));
     }
 }
