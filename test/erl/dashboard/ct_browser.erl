@@ -4,22 +4,25 @@
 -module(ct_browser).
 
 -export([start/2, stop/1, get/4, post/4]).
--export([open/2, click/2, type/3, press/2, run/3, await/2, await/3, texts/2]).
+-export([open/2, click/2, type/3, press/2, press_shifted/2, run/3, await/2, await/3, texts/2]).
 -export([hide/1, show/1, emulate/3, screenshot/2, errors/1, devtools/3]).
 
 -export_type([browser/0]).
 
--type browser() :: #{ns := string(), session := string()}.
+%% `own': the namespace of the test.
+-type ns() :: string() | own.
+-type browser() :: #{ns := ns(), session := string()}.
 
 -define(PORT, 9515).
+-define(SHIFT, 16#E008).
 -define(WAIT_MS, 40000).
 -define(ANSWER_MS, 120000).
 
--spec start(quorate_ct:context(), string()) -> browser().
+-spec start(quorate_ct:context(), ns()) -> browser().
 start(#{work := Work} = Context, Ns) ->
-    _ = quorate_ct:process(Context, "chromedriver", program("ip"),
-                           ["netns", "exec", Ns, program("chromedriver"),
-                            "--port=" ++ integer_to_list(?PORT)]),
+    [Program | Words] = [Word || Ns =/= own, Word <- [program("ip"), "netns", "exec", Ns]]
+        ++ [program("chromedriver"), "--port=" ++ integer_to_list(?PORT)],
+    _ = quorate_ct:process(Context, "chromedriver", Program, Words),
     true = quorate_ct:await(chromedriver, fun() ->
         element(1, get(Ns, ?PORT, "/status", [])) =:= 200
     end, ?ANSWER_MS),
@@ -34,6 +37,7 @@ start(#{work := Work} = Context, Ns) ->
             | ["--no-sandbox" || os:cmd("id -u") =:= "0\n"]],
     Options = #{binary => text(program("chromium")), args => lists:map(fun text/1, Args)},
     Wanted = #{'goog:chromeOptions' => Options, 'goog:loggingPrefs' => #{browser => <<"SEVERE">>},
+               acceptInsecureCerts => true, % of a test's own authority
                timeouts => #{script => ?ANSWER_MS}},
     #{<<"sessionId">> := Id} =
         driver(Ns, "POST", "/session", #{capabilities => #{alwaysMatch => Wanted}}),
@@ -82,8 +86,14 @@ type(Browser, Selector, Text) ->
 %% Keys for whatever has the focus.
 -spec press(browser(), string()) -> ok.
 press(Browser, Keys) ->
-    Actions = [#{type => Type, value => text([Key])}
-               || Key <- Keys, Type <- [<<"keyDown">>, <<"keyUp">>]],
+    keys(Browser, [{Type, Key} || Key <- Keys, Type <- [keyDown, keyUp]]).
+
+-spec press_shifted(browser(), char()) -> ok.
+press_shifted(Browser, Key) ->
+    keys(Browser, [{keyDown, ?SHIFT}, {keyDown, Key}, {keyUp, Key}, {keyUp, ?SHIFT}]).
+
+keys(Browser, Moves) ->
+    Actions = [#{type => atom_to_binary(Type), value => text([Key])} || {Type, Key} <- Moves],
     null = post(Browser, "/actions",
                 #{actions => [#{type => <<"key">>, id => <<"keys">>, actions => Actions}]}),
     ok.
@@ -119,8 +129,10 @@ await(Browser, Expression, Args) ->
               "await new Promise((resume) => setTimeout(resume, 25)); } })()"],
     case run(Browser, Script, Args) of
         null ->
-            ct:pal("the page:~n~ts~n~p",
-                   [run(Browser, "document.body.innerText", []), errors(Browser)]),
+            ct:pal("the page:~n~ts~nthe focus: ~ts~n~p",
+                   [run(Browser, "document.body.innerText", []),
+                    run(Browser, "document.activeElement.outerHTML.slice(0, 200)", []),
+                    errors(Browser)]),
             ct:fail({waited_in_vain_for, text(Expression), Args});
         Value ->
             Value
@@ -178,18 +190,19 @@ driver(Ns, Method, Path, Body) ->
     end.
 
 %% A request to the loopback of a namespace, without the browser. `Fields' may replace `Host'.
--spec get(string(), inet:port_number(), iodata(), [{string(), iodata()}]) ->
+-spec get(ns(), inet:port_number(), iodata(), [{string(), iodata()}]) ->
           {100..599, #{binary() => binary()}, binary()} | {error, term()}.
 get(Ns, Port, Path, Fields) ->
     request(Ns, Port, "GET", Path, Fields, <<>>).
 
--spec post(string(), inet:port_number(), iodata(), [{string(), iodata()}]) ->
+-spec post(ns(), inet:port_number(), iodata(), [{string(), iodata()}]) ->
           {100..599, #{binary() => binary()}, binary()} | {error, term()}.
 post(Ns, Port, Path, Fields) ->
     request(Ns, Port, "POST", Path, Fields, <<>>).
 
 request(Ns, Port, Method, Path, Fields, Body) ->
-    Options = [binary, {active, false}, {packet, http_bin}, {netns, "/run/netns/" ++ Ns}],
+    Options = [binary, {active, false}, {packet, http_bin}
+               | [{netns, "/run/netns/" ++ Ns} || Ns =/= own]],
     All = Fields ++ [{"Host", "127.0.0.1"} || not lists:keymember("Host", 1, Fields)]
           ++ [{"Content-Length", integer_to_list(byte_size(Body))}],
     case gen_tcp:connect({127, 0, 0, 1}, Port, Options) of

@@ -2,9 +2,10 @@
 %% Steps that the suites of the dashboard share, in the browser and in a shell.
 -module(ct_dashboard).
 -include_lib("common_test/include/ct.hrl").
+-include_lib("stdlib/include/assert.hrl").
 
 -export([start/3, stop/1, browser_verdict/1]).
--export([keys/1, screenshot/2, ns/2, await_view/2, shell/2]).
+-export([keys/1, screenshot/2, ns/2, await_view/2, assert_readable/3, shell/2]).
 
 -import(ct_browser, [await/3]).
 
@@ -45,6 +46,18 @@ ns(Config, I) -> test_net:ns(?config(net, Config), I).
 
 await_view(B, Title) ->
     true = await(B, "!!$(`main[data-view=${args[0]}] h1`)", [list_to_binary(Title)]).
+
+%% At each of these widths, nothing on the page is hidden, cut off, squeezed or without a name.
+assert_readable(B, Name, Widths) ->
+    {ok, Script} = file:read_file(filename:join(quorate_ct:top(),
+                                                "test/erl/dashboard/unreadable.js")),
+    Faults = lists:flatmap(fun(Width) ->
+        ct_browser:emulate(B, Width, light),
+        screenshot(B, ["readable-", Name, "-", integer_to_list(Width)]),
+        [{Name, Width, Fault} || Fault <- ct_browser:run(B, ["(\n", Script, ")"], [])]
+    end, Widths),
+    ct_browser:emulate(B, 1280, light),
+    ?assertEqual([], Faults).
 
 %% Runs a command of the page on host 1, as if it was pasted into a shell.
 shell(Config, Command) ->

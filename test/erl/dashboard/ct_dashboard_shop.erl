@@ -6,7 +6,7 @@
 -include_lib("stdlib/include/assert.hrl").
 -include("quorate_test.hrl").
 
--export([start/3, compile/3, load/2]).
+-export([start/3, install/3, compile/3, load/2]).
 -export([api/3, await_texts/3, check_api/2, get/3, has/2]).
 -export([busy_server/0, pay/0, call/2, sleep/1, on/3, open/3, screenshot/2]).
 
@@ -23,12 +23,9 @@ start(Name, Script, Config) ->
 start(Context, Net, Script, Config) ->
     Args = ["--http-listen", "127.0.0.1:9470", "--role", "*@viewer=client"],
     _ = [ct_net:start_member(Context, Net, I, ?HOSTS, Args) || I <- ?HOSTS],
-    Elixir = os:cmd("elixir -e 'IO.write(:code.lib_dir(:elixir))' 2>/dev/null") ++ "/ebin",
     Nodes = [start_node(Context, Net, I) || I <- [1, 2]],
     Local = quorate_ct:node(Context, "laptop", #{name => false, netns => test_net:ns(Net, 1)}),
-    Modules = quorate_ct:call(Local, ?MODULE, compile, [Elixir, quorate_ct:top(), Script],
-                              infinity),
-    _ = [quorate_ct:call(Node, ?MODULE, load, [Elixir, Modules], infinity) || Node <- Nodes],
+    ok = install(Local, Nodes, Script),
     _ = [quorate_ct:attach(Node, [#{node => list_to_atom(ct_net:member(J))}
                                   || J <- [I | ?HOSTS -- [I]]], #{})
          || {I, Node} <- lists:enumerate(Nodes)],
@@ -58,6 +55,14 @@ start_node(Context, Net, I) ->
                     #{netns => test_net:ns(Net, I), place => #{host => test_net:address(I)},
                       args => ["-epmd_module", "quorate_epmd"],
                       env => [{"QUORATE_EPMD_NODES", lists:flatten(lists:join(",", Entries))}]}).
+
+%% Compiles the application on one node, and loads it on the others.
+install(First, Others, Script) ->
+    Elixir = os:cmd("elixir -e 'IO.write(:code.lib_dir(:elixir))' 2>/dev/null") ++ "/ebin",
+    Modules = quorate_ct:call(First, ?MODULE, compile, [Elixir, quorate_ct:top(), Script],
+                              infinity),
+    _ = [quorate_ct:call(Node, ?MODULE, load, [Elixir, Modules], infinity) || Node <- Others],
+    ok.
 
 compile(Elixir, Top, Script) ->
     [] = load(Elixir, []),

@@ -35,7 +35,7 @@ all() ->
     [every_view_is_a_click_away, the_keyboard_is_enough, sandboxes_are_found,
      earlier_owners_are_shown, capacity_is_shown, backups_and_alerts_are_shown,
      timers_are_shown, text_stays_text, violations_are_shown, the_configuration_is_shown,
-     the_store_is_shown, failing_work_precedes_standing_warnings,
+     the_store_is_shown, dangers_precede_work_and_standing_warnings,
      releases_are_shown, locks_are_shown, a_finding_has_its_command, no_secret_is_served,
      the_reference_names_every_field, other_origins_read_nothing, a_hidden_page_is_silent,
      themes_and_phones, partitions_are_shown, a_minority_still_shows, the_token_is_asked_for,
@@ -118,7 +118,7 @@ every_view_is_a_click_away(Config) ->
     Size = lists:sum([byte_size(element(3, {200, _, _} = get(Config, ["/", File], [])))
                       || File <- filelib:wildcard("*", www())]),
     ct:pal("the files have ~b bytes", [Size]),
-    ?assert(Size > 0 andalso Size =< 170000).
+    ?assert(Size > 0 andalso Size =< 180000).
 
 the_keyboard_is_enough(Config) ->
     B = open(Config, ""),
@@ -226,7 +226,7 @@ the_configuration_is_shown(Config) ->
     {ok, _} = quorate_ct:call(hd(?config(workers, Config)), quorate_config_sync, set,
                               [#{"<b>max" => ?SECRET}, #{label => "zone=a"}]),
     B = open(Config, "config"),
-    true = await(B, "texts('.rows .id, .rows .text').join() === '<b>max,zone=a,<b>max'"),
+    true = await(B, "texts('td:first-child .id, .rows .text').join() === '<b>max,zone=a,<b>max'"),
     screenshot(B, "config"),
     #{<<"keys">> := [Row]} = api(Config, "config"),
     ?assertNot(is_map_key(<<"value">>, Row)),
@@ -397,10 +397,8 @@ themes_and_phones(Config) ->
     click(B, ".top button"),
     lists:foreach(fun({Path, Title}) ->
         go(B, Path, Title),
-        ?assertMatch({_, Width} when Width =< 360,
-                     {Title, ct_browser:run(B, "document.documentElement.scrollWidth", [])})
+        ct_dashboard:assert_readable(B, Title, [360])
     end, views()),
-    ct_browser:emulate(B, 1280, light),
     ?assertEqual(Light, ct_browser:run(B, Color, [])),
     screenshots(B, "healthy").
 
@@ -437,12 +435,15 @@ show_partition(Config, {Kind, Cuts, Cells}) ->
     true = Show("none", [], "ok,ok,ok,ok,ok,ok"),
     element(1, quorate_ct:take_time(fun() -> Show(Kind, Cuts, Cells) end)).
 
-failing_work_precedes_standing_warnings(Config) ->
-    Findings = [#{name => Name, severity => Severity, detail => <<>>, advice => <<>>}
-                || {Name, Severity} <- [{<<"log_full">>, <<"critical">>},
-                                        {<<"few_voters">>, <<"warning">>},
-                                        {<<"jobs_failed">>, <<"warning">>}]],
-    ?assertEqual([<<"log_full">>, <<"jobs_failed">>, <<"few_voters">>],
+dangers_precede_work_and_standing_warnings(Config) ->
+    Dangers = [<<"member_silent">>, <<"disk_filling">>, <<"replicas_stale">>, <<"worker_hung">>,
+               <<"postgres_cannot_connect">>, <<"of_a_newer_release">>],
+    Work = [<<"jobs_failed">>, <<"sandboxes_failed">>, <<"lock_stalled">>],
+    Standing = [<<"few_voters">>, <<"names_filling">>, <<"certificate_ends">>, <<"drill_overdue">>],
+    Findings = [#{name => Name, severity => Severity, detail => <<>>, advice => <<>>, about => <<>>}
+                || {Names, Severity} <- [{Standing ++ Work ++ Dangers, <<"warning">>},
+                                         {[<<"log_full">>], <<"critical">>}], Name <- Names],
+    ?assertEqual([<<"log_full">> | Dangers ++ Work ++ Standing],
                  await(open(Config, ""),
                        "(await import($('script').src.replace('app', 'findings')))"
                        ".merged(args[0], {members: [], status: {name: 'q'}})"

@@ -112,10 +112,7 @@ filters_and_pages(Config) ->
     click(B, ".summary a[href*=invoice]"),
     await_texts(B, ".job header a", ids([50, 51])),
     screenshots(B, "member"),
-    ct_browser:emulate(B, 360, light),
-    ?assert(ct_browser:run(B, "document.documentElement.scrollWidth", []) =< 360),
-    ct_dashboard:screenshot(B, "jobs-phone"),
-    ct_browser:emulate(B, 1280, light),
+    ct_dashboard:assert_readable(B, "jobs-command", [360]),
     Enter = fun(Field, Text) ->
         ct_browser:type(B, ["[name=", Field, "]"], Text),
         ct_browser:press(B, [16#E007])

@@ -76,6 +76,7 @@ a_tree_is_drawn(Config) ->
     ?assert(lists:member(<<"{tab, 2}">>, texts(B, ".branch"))),
     ?assertNotEqual(nomatch, string:find(lists:last(texts(B, "pre.state")), ?KEY)),
     ?assertEqual([], texts(B, "main b")),
+    ct_dashboard:assert_readable(B, "tree", [1280, 400]),
     screenshots(B, "terms").
 
 the_page_wakes_nothing(Config) ->

@@ -42,6 +42,7 @@ defmodule Shop.Order do
 
   def handle_call({:act, actions}, _from, _state), do: {:reply, :ok, :placed, actions}
   def handle_call(:get, _from, state), do: {:reply, state, state}
+  def handle_timer(_name, _payload, state), do: {:noreply, state}
 
   def handle_async(:receipt, _, state),
     do: if(Application.get_env(:shop, :fixed), do: {:noreply, state}, else: raise("a bug"))

@@ -28,7 +28,8 @@ defmodule Plug.Conn do
     conn = conn.private.before_send.(conn)
     headers = [{"content-length", "#{IO.iodata_length(body)}"} | conn.resp_headers]
     lines = for {name, value} <- headers, do: [name, ": ", value, "\r\n"]
-    :gen_tcp.send(conn.socket, ["HTTP/1.1 #{status} -\r\n", lines, "\r\n", body])
+    {transport, socket} = conn.socket
+    transport.send(socket, ["HTTP/1.1 #{status} -\r\n", lines, "\r\n", body])
     %{conn | state: :sent}
   end
 end
@@ -40,22 +41,35 @@ defmodule Web do
   @policy "default-src 'none'; connect-src 'self'; img-src 'self'; " <>
             "script-src 'nonce-#{@nonce}'; style-src 'nonce-#{@nonce}'"
 
-  def start(port) do
-    options = [:binary, packet: :http_bin, active: false, ip: {127, 0, 0, 1}, backlog: 64]
+  # With the options of a certificate it speaks HTTPS.
+  def start(port, tls \\ []) do
+    options = [:binary, active: false, ip: {127, 0, 0, 1}, backlog: 64]
+    {:ok, _} = Application.ensure_all_started(:ssl)
     {:ok, listener} = :gen_tcp.listen(port, options)
-    :gen_tcp.controlling_process(listener, spawn(fn -> accept(listener) end))
+    :gen_tcp.controlling_process(listener, spawn(fn -> accept(listener, tls) end))
   end
 
   def sign_in(signed_in?), do: Application.put_env(:web, :signed_in?, signed_in?)
 
-  defp accept(listener) do
+  defp accept(listener, tls) do
     {:ok, socket} = :gen_tcp.accept(listener)
-    :gen_tcp.controlling_process(socket, spawn(fn -> serve(socket) end))
-    accept(listener)
+    :gen_tcp.controlling_process(listener, spawn(fn -> accept(listener, tls) end))
+    with {:ok, socket} <- open(socket, tls), do: serve(socket)
   end
 
+  defp open(socket, []) do
+    with :ok <- :inet.setopts(socket, packet: :http_bin), do: {:ok, {:gen_tcp, socket}}
+  end
+
+  defp open(socket, tls) do
+    with {:ok, socket} <- :ssl.handshake(socket, [packet: :http_bin] ++ tls),
+         do: {:ok, {:ssl, socket}}
+  end
+
+  defp receive_line({transport, socket}), do: transport.recv(socket, 0)
+
   defp serve(socket) do
-    with {:ok, {:http_request, method, {:abs_path, target}, _}} <- :gen_tcp.recv(socket, 0) do
+    with {:ok, {:http_request, method, {:abs_path, target}, _}} <- receive_line(socket) do
       [path | query] = String.split(target, "?", parts: 2)
       # Plug refuses other queries.
       true = String.valid?(URI.decode(Enum.join(query)))
@@ -76,7 +90,7 @@ defmodule Web do
   end
 
   defp headers(socket) do
-    case :gen_tcp.recv(socket, 0) do
+    case receive_line(socket) do
       {:ok, {:http_header, _, _, name, value}} ->
         [{String.downcase(name), value} | headers(socket)]
 

@@ -4,6 +4,7 @@
 
 import {allowsActions, pollOf, post, request} from './api.js';
 import {h, redraw} from './dom.js';
+import {focusOn} from './focus.js';
 import {count, plural, sentence, words} from './format.js';
 import {mark, meter} from './widgets.js';
 
@@ -77,9 +78,18 @@ async function confirm() {
 // If this request fails, the progress continues, and the button stays.
 const stop = () => post({...pollOf(current.answer), do: 'stop'}).catch(redraw);
 
+const keyOf = (verb, job) => [verb, job && job.key, job && job.id].join(' ');
+
 function close() {
+  const {verb, job} = current;
   current = null;
   redraw();
+  focusOn(keyOf(verb, job), document.querySelector('.jobs'));
+}
+
+// A question about the jobs of one list must not stand over another list.
+export function dropQuestion() {
+  if (current && ['counting', 'asking'].includes(current.phase)) current = null;
 }
 
 // For one job, or for all jobs of a filter.
@@ -87,7 +97,7 @@ export function actionButtons(filter, job) {
   const isBusy = Boolean(current) && current.phase === 'running';
   return h('.buttons', allowsActions && Object.keys(ACTIONS).filter((verb) => ACTIONS[verb][0].includes(filter.status))
     .map((verb) => h('button.button', {type: 'button', name: verb, disabled: isBusy,
-      onclick: () => begin(verb, filter, job)}, words(verb), !job && ' all')));
+      'data-key': keyOf(verb, job), onclick: () => begin(verb, filter, job)}, words(verb), !job && ' all')));
 }
 
 const button = (text, onclick, kind) => h('button.button', {type: 'button', onclick, class: kind}, text);

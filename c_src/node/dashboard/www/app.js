@@ -3,17 +3,20 @@
 //
 // A view has a `path`, a `title`, and `render(data, cluster, params)`. `cluster` has what all
 // views need. `load(get, params, previous data, cluster)` gets the view's own data, every second
-// or after `pauseMs(data)`. `params` are those of the address, still percent-encoded. A view with a
-// `parent` has no tab. With `keepsPlace`, its next page doesn't scroll to the top. A view
-// opens at its element of the class `subject`, if it has one.
+// or after `pauseMs(data)`; without a majority it must not ask workers, which would keep it waiting.
+// `params` are those of the address, still percent-encoded. A view with a `parent` has no tab. With
+// `keepsPlace`, its next page doesn't scroll to the top. A view opens at its element of the class
+// `subject`, if it has one.
 
+import {dropQuestion} from './actions.js';
 import {allowsActions, plug, poller, session, storage} from './api.js';
 import capacity from './capacity.js';
 import config from './config.js';
 import deployments from './deployments.js';
-import {h, patch} from './dom.js';
+import {h, patch, resetFields} from './dom.js';
 import events from './events.js';
 import findings, {jobsLinkOf, merged} from './findings.js';
+import {keepFocus, showFocus} from './focus.js';
 import {duration, time} from './format.js';
 import jobs from './jobs.js';
 import locks from './locks.js';
@@ -25,7 +28,7 @@ import sandbox, {server} from './sandbox.js';
 import sandboxes from './sandboxes.js';
 import servers from './servers.js';
 import violations from './violations.js';
-import {empty, icon, link, mark, more, muted, nodeName} from './widgets.js';
+import {empty, icon, link, mark, more, muted, navigate, nodeName} from './widgets.js';
 import workers from './workers.js';
 
 const isLocal = plug.mode === 'local';
@@ -41,6 +44,7 @@ const state = {
   error: null, // of the last request for it
   route: null, // {view, params}
   page: null, // {view, params, data} or {view, params, error}; an earlier route until it loads
+  ahead: null, // what was typed after "/", until the search is there
 };
 
 // --- The frame ---
@@ -86,7 +90,7 @@ function banner() {
   if (!cluster || !page || [overview, findings].includes(page.view)) return null;
   const {tone, title} = verdictOf(cluster);
   return tone !== 'ok' && show(tone, `${title}.`,
-    !cluster.status.quorum && 'This page may be out of date. ',
+    !cluster.status.quorum && 'This page shows what was last seen. ',
     page.view !== jobs && cluster.health.findings.slice(0, 1).map(jobsLinkOf), more(link('findings'), 'What to do'));
 }
 
@@ -122,7 +126,7 @@ function draw() {
   const verdict = cluster && !state.error && !document.hidden && verdictOf(cluster);
   document.title = [verdict && verdict.tone !== 'ok' ? verdict.title : state.route.view.title,
     cluster && cluster.status.name, 'Quorate'].filter(Boolean).join(' · ');
-  patch(document.getElementById('app'), [
+  keepFocus(() => patch(document.getElementById('app'), [
     topBar(cluster),
     h('.inner', {role: 'status'}, !isLocked() && banner()),
     h('main.inner', {class: cluster && state.error && 'stale', 'data-view': cluster && page && page.view.title},
@@ -131,7 +135,7 @@ function draw() {
       muted(`Quorate ${cluster.status.version}${cluster.status.commit ? ` (${cluster.status.commit})` : ''}`
         + ` · up for ${duration(cluster.status.uptime_ms)}`),
       !allowsActions && muted(plug.base ? 'Read-only' : 'Read-only, from this member’s memory')]),
-  ]);
+  ]));
 }
 
 // --- Requests ---
@@ -151,12 +155,13 @@ async function loadCluster(get) {
     health.findings = merged(health.findings, cluster);
     Object.assign(state, {cluster, error: null});
     draw();
+    if (!before || before.status.quorum !== status.quorum) pollPage();
   }
   return plug.base ? PLUG_MS : PROBE_MS;
 }
 
 async function loadPage(get) {
-  if (isLocked()) return 1000;
+  if (isLocked() || !state.cluster) return 1000;
   const {route: {view, params}, page: before} = state;
   const isSameView = before && before.view === view;
   const {member} = plug;
@@ -165,6 +170,8 @@ async function loadPage(get) {
   Object.assign(state, {page: {view, params, data, member}});
   draw();
   if (before && (!isSameView || (before.params.after !== params.after && !view.keepsPlace))) scrollTo(0, 0);
+  if (before && before.params !== params) showFocus();
+  if (state.ahead !== null) beginSearch();
   const subject = !isSameView && document.querySelector('.subject');
   if (subject) subject.scrollIntoView({block: 'nearest'});
   return (view.pauseMs ? view.pauseMs(data) : 1000) * (plug.base ? PLUG_MS / 1000 : 1);
@@ -176,6 +183,7 @@ const pollCluster = poller(loadCluster, (error) => {
 });
 
 const pollPage = poller(loadPage, (error) => {
+  state.ahead = null;
   // The banner tells of a member that doesn't answer.
   if (error.status && error.status !== 401) state.page = {...state.route, error};
   draw();
@@ -193,18 +201,40 @@ function readAddress() {
   state.route = {view: VIEWS.find((view) => view.path === path) || VIEWS[0], params};
 }
 
+function onNavigate() {
+  readAddress();
+  dropQuestion();
+  pollPage();
+  draw();
+}
+
+function beginSearch() {
+  const field = document.querySelector('main input');
+  if (field) field.focus();
+  if (field && state.ahead) {
+    field.value = state.ahead;
+    field.dispatchEvent(new Event('input', {bubbles: true}));
+  }
+  state.ahead = null;
+}
+
 function onKey(event) {
   if (event.ctrlKey || event.metaKey || event.altKey) return;
-  const field = document.querySelector('input[type=search]');
+  const field = document.querySelector('main input');
   const numbered = TABS[event.key === '0' ? 9 : event.key - 1];
   if (['input', 'select'].includes(event.target.localName)) {
     if (event.key === 'Escape') event.target.blur();
+  } else if (state.ahead !== null && event.key.length === 1) {
+    event.preventDefault();
+    state.ahead += event.key;
   } else if (event.key === '/' && field) {
     event.preventDefault();
+    field.focus();
     field.select();
   } else if (event.key === '/') {
     event.preventDefault();
-    location.hash = link('sandboxes');
+    state.ahead = '';
+    navigate('pushState', link(isLocal ? 'servers' : 'sandboxes'));
   } else if (numbered) {
     location.hash = link(numbered.path);
   }
@@ -215,10 +245,11 @@ document.addEventListener('keydown', onKey);
 document.addEventListener('visibilitychange', refresh);
 window.addEventListener('redraw', draw);
 window.addEventListener('reload', pollPage);
+window.addEventListener('navigate', onNavigate);
 window.addEventListener('hashchange', () => {
-  readAddress();
-  pollPage();
-  draw();
+  state.ahead = null;
+  resetFields();
+  onNavigate();
 });
 readAddress();
 refresh();

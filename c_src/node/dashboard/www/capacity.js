@@ -3,7 +3,7 @@
 
 import {h} from './dom.js';
 import {bytes, count, duration, number, plural} from './format.js';
-import {card, empty, heading, mark, meter, muted, nodeName, pill, table} from './widgets.js';
+import {card, empty, heading, mark, meter, muted, noMajority, nodeName, pill, table} from './widgets.js';
 
 const WEEK_MS = 7 * 24 * 3600 * 1000;
 
@@ -51,11 +51,11 @@ export default {
   title: 'Capacity',
   load: (get) => get('capacity'),
   pauseMs: () => 5000,
-  render: (capacity) => [
+  render: (capacity, {status}) => [
     heading('Capacity', 'Whether a failover would fit, and when resources are full at the present trend.'),
-    card('If a worker or a zone were lost', null, capacity.failover.length > 0
-      ? h('ul.checks', capacity.failover.map(failover))
-      : empty('Nothing to check yet', 'This needs several workers with sandboxes.')),
+    card('If a worker or a zone were lost', null, !status.quorum ? noMajority('This is unknown')
+      : capacity.failover.length > 0 ? h('ul.checks', capacity.failover.map(failover))
+        : empty('Nothing to check yet', 'This needs several workers with sandboxes.')),
     card('Resources', muted('a trend needs 6 hours of data'), table([
       ['Resource', (row) => [h('strong', RESOURCES[row.resource][0]), ' ', row.member && nodeName(row.member)]],
       ['Used', used, 'wide'],

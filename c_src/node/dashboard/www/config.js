@@ -38,14 +38,14 @@ export default {
         found.length === 0 ? empty('No keys', h('code', 'quorate config set'), ' sets a key.') : table([
           ['Key', (k) => h('span.id', k.key)],
           ['Workers', (k) => (k.label ? h('span.label.text', k.label) : none())],
-          ['Revision', (k) => String(k.revision), 'optional'],
+          ['Revision', (k) => h('span.id', k.revision)],
           ['Size', (k) => bytes(k.size), 'number'],
         ], found.slice(0, SHOWN))),
       changes.length > 0 && card('Last changes', null, table([
         ['Time', (c) => time(c.time_ms)],
         ['Action', (c) => words(c.action)],
         ['Keys', keysOf, 'wide'],
-        ['Revision', (c) => String(c.revision), 'optional'],
+        ['Revision', (c) => h('span.id', c.revision)],
       ], changes), command(commandLine(cluster, 'config list'))),
     ];
   },

@@ -2,8 +2,8 @@
 // The releases of applications, and their deployments.
 
 import {h} from './dom.js';
-import {count, plural, time, words} from './format.js';
-import {card, command, commandLine, empty, heading, muted, none, pill, table} from './widgets.js';
+import {count, plural, time} from './format.js';
+import {card, command, commandLine, empty, heading, muted, none, statusPill, table} from './widgets.js';
 
 const TONES = {finished: 'ok', healthy: 'ok', paused: 'warning', rolling_back: 'warning',
   rolled_back: 'warning'};
@@ -27,12 +27,12 @@ export default {
         ['On workers', (a) => h('div', a.offered.map(release))],
       ], apps)),
     deployments.length > 0 && card('Deployments', null, table([
-      ['Started', (d) => time(d.started_ms), 'optional'],
+      ['Started', (d) => time(d.started_ms)],
       ['Release', (d) => h('span.text', `${d.app} ${d.from.vsn} to ${d.to.vsn}`)],
-      ['Status', (d) => pill(TONES[d.status] || 'idle', words(d.status))],
+      ['Status', (d) => statusPill(cluster.status.quorum, TONES[d.status] || 'idle', d.status)],
       ['Share', (d) => `${d.canary} %`, 'number'],
       ['Moved', (d) => count(d.moved), 'number'],
-      ['Dropped', (d) => dropped(d.dropped), 'optional'],
+      ['Dropped', (d) => dropped(d.dropped)],
       ['Reason', (d) => h('span.muted.text', d.reason || ''), 'wide'],
     ], deployments), command(commandLine(cluster, 'deploy list'))),
   ],

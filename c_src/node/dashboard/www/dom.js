@@ -19,6 +19,20 @@ export function h(selector, ...rest) {
 
 const applied = new WeakMap();
 
+let edited = null; // the field whose text is ahead of the page
+document.addEventListener('input', ({target}) => {
+  edited = target;
+});
+
+// Drops what was typed, so that the fields agree with the rest of the page.
+export function resetFields() {
+  edited = null;
+  for (const field of document.querySelectorAll('input, select')) {
+    const {value} = applied.get(field) || {}; // an extension may add fields
+    if (value !== undefined) field.value = value;
+  }
+}
+
 function setProp(element, name, value) {
   if (name.startsWith('on')) {
     element[name] = value;
@@ -26,7 +40,7 @@ function setProp(element, name, value) {
     // The content security policy forbids the attribute, but not the property.
     element.style.cssText = value || '';
   } else if (name === 'value') {
-    if (element !== document.activeElement) element.value = value || '';
+    if (element !== edited || element !== document.activeElement) element.value = value || '';
   } else if (value === null || value === undefined || value === false) {
     element.removeAttribute(name);
   } else {

@@ -6,13 +6,13 @@ import {h} from './dom.js';
 import {count, time} from './format.js';
 import {card, link, muted, nodeName, pill} from './widgets.js';
 
-const keyOf = (exception) => `${exception.group} ${exception.time}`;
+const nameOf = (exception) => `${exception.group} ${exception.time}`;
 
 export async function loadMessages(get, exceptions, before = {}) {
-  const load = async ({group, id, worker}) =>
-    (await get('message', {group, id: encodeURIComponent(id), worker: encodeURIComponent(worker)})).message;
+  const load = async ({group, id, key = encodeURIComponent(id), worker}) =>
+    (await get('message', {group, id: key, worker: encodeURIComponent(worker)})).message;
   return Object.fromEntries(await Promise.all((showsStates ? exceptions : [])
-    .map(async (each) => [keyOf(each), before[keyOf(each)] ?? await load(each)])));
+    .map(async (each) => [nameOf(each), before[nameOf(each)] ?? await load(each)])));
 }
 
 export function frame(text) {
@@ -22,7 +22,7 @@ export function frame(text) {
 
 const exception = (each, message) => h('article.exception',
   h('header', h('strong.critical.text', each.kind), muted('in ', h('code', each.callback), ' of'),
-    h('a.id', {href: link('server', {id: encodeURIComponent(each.id)})}, each.id),
+    h('a.id', {href: link('server', {id: each.key || encodeURIComponent(each.id)})}, each.id),
     h('time.muted', time(each.time)), pill('idle', each.count > 1 ? `${count(each.count)} times` : 'once')),
   message && h('pre.message', message),
   h('.stack', h('ol', each.frames.map(frame)), each.worker !== 'nonode@nohost' && nodeName(each.worker)));
@@ -33,5 +33,5 @@ export function exceptionCard(exceptions, messages) {
   const age = (each) => Math.floor((exceptions[0].time - each.time) / 60000);
   return card('Latest exceptions', !showsStates && muted('Their messages are in the application’s log'),
     [...exceptions].sort((a, b) => age(a) - age(b) || a.group - b.group)
-      .map((each) => exception(each, messages[keyOf(each)])));
+      .map((each) => exception(each, messages[nameOf(each)])));
 }

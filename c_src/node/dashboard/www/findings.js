@@ -105,9 +105,18 @@ export function commandsOf(finding, cluster) {
   });
 }
 
-// Among warnings, failing work comes first: the others may have stood for months.
-const rank = ({severity, name}) => (severity === 'critical' ? 0
-  : /^((jobs|work|timers|servers?|sandbox|projections|calls|starts)_|sandboxes_failed)/.test(name) ? 1 : 2);
+const WORK = /^(jobs|work|wakeups|timers|servers?|sandbox(es)?|trial|trees|locks?|projections|calls|starts|budget)_/;
+const STANDING = new RegExp('^(few_voters|zone_|host_|rotation_|backup_|drill_|alerts_|audit_|config_|cordon_|' +
+  'no_spare_|conflict_|dropped_|final_|releases_|version_|clock_|states_without_)|' +
+  '(_ends|_full_soon|(?<!disk|states)_filling)$');
+
+// Among warnings, what endangers the cluster comes first, and so does a check that nobody has ranked.
+// Then comes failing work, then work that is past saving, and last what may have stood for months.
+function rank({severity, name}) {
+  if (severity === 'critical') return 0;
+  if (STANDING.test(name)) return 4;
+  return name === 'work_given_up' ? 3 : WORK.test(name) ? 2 : 1;
+}
 
 // Findings that differ only in what they were seen on become the first of them, with the others
 // in `all`. Workers report up to three servers each, so one bug would fill the page.

@@ -8,8 +8,8 @@ import {frame} from './exceptions.js';
 import {count, duration, plural, sentence, shellWord, textOf, time, words} from './format.js';
 import {ago, label, workStatus} from './server.js';
 import {doubts} from './timeline.js';
-import {card, choices, command, commandLine, empty, heading, link, mark, more, muted, none, pill, table}
-  from './widgets.js';
+import {card, choices, command, commandLine, empty, heading, link, mark, muted, navigate, nextPage, noMajority, none,
+  pill, prose, table} from './widgets.js';
 
 const PAGE = 25;
 const GROUPS = 8;
@@ -60,7 +60,7 @@ const page = (params, changes) => link('jobs', {...params, after: null, ...chang
 function filters(params, {groups} = {groups: []}) {
   const counts = new Map(groups.filter((row) => row.count > 0 || !row.partial)
     .map((row) => [row.status, `${count(row.count)}${row.partial ? '+' : ''}`]));
-  const go = (changes) => location.assign(page(params, changes));
+  const go = (changes) => navigate('pushState', page(params, changes));
   const age = AGES.findIndex(([, key, ms]) => key && params[key] === String(ms));
   const chooseAge = ({target}) => {
     const [, key, ms] = AGES[target.value];
@@ -96,10 +96,10 @@ function summary({groups, functions, worker}, params) {
       h('.summary', table([
         ['Function', (row) => h('a.id', {href: narrow(row), title: 'Show only these jobs'}, row.function)],
         ['Module', (row) => h('span.id', row.module)],
-        ['Name', label, 'optional'],
+        ['Name', label],
         ['Status', (row) => pill({failed: 'critical', running: 'ok'}[row.status] || 'idle', words(row.status))],
         ['Error', (row) => (row.reason ? h('span.text', row.reason) : none())],
-        ['Oldest', ago, 'number optional'],
+        ['Oldest', ago, 'number'],
         ['Jobs', (row) => h('strong', count(row.count)), 'number'],
       ], groups.slice(0, GROUPS)))),
   ];
@@ -140,7 +140,7 @@ function jobRow(job) {
   };
   return h('article.job',
     h('button.toggle', {type: 'button', onclick: toggle, 'aria-expanded': String(open.has(key)),
-      'aria-label': 'Details'}),
+      'aria-label': 'Details', 'data-key': key}),
     h('div',
       h('header', serverLink(job), label(job), h('span', workStatus(job))),
       h('p.muted', h('span.id', job.function), job.attempts > 0 && ` · ${plural(job.attempts, 'attempt')}`,
@@ -166,7 +166,7 @@ function retryCommand(cluster, {servers, status, ...filter}) {
 function list({answer, error}, total, cluster, params) {
   const filter = filterOf(params);
   const kind = filter.status ? `${textOf(filter.status)} ` : '';
-  if (error) return h('section.card', empty('These jobs can’t be shown', sentence(error.message)));
+  if (error) return h('section.card', empty('These jobs can’t be shown', prose(sentence(error.message))));
   if (!answer) return h('section.card', empty('Searching', 'This reads the saved states, and wakes no server.'));
   const {jobs, next} = answer;
   if (jobs.length === 0 && !params.after) {
@@ -181,7 +181,7 @@ function list({answer, error}, total, cluster, params) {
     h('footer',
       muted(showsStates ? 'In the order of their servers' : 'Arguments, values and error messages are not shown'),
       params.after && h('a', {href: page(params)}, 'First page'),
-      next && more(page(params, {after: next}), 'Next page')),
+      next && nextPage(page(params, {after: next}))),
     retryCommand(cluster, filter))];
 }
 
@@ -189,9 +189,9 @@ function gaveUp({jobs, silent}) {
   return (jobs.length > 0 || silent.length > 0) && h('section.card.gave-up',
     h('header', h('h2', 'Latest jobs that gave up'), muted('Their servers got the error, so they can’t be retried')),
     jobs.length > 0 && table([
-      ['Server', serverLink], ['Name', label, 'optional'], ['Function', (job) => h('span.id', job.function)],
+      ['Server', serverLink], ['Name', label], ['Function', (job) => h('span.id', job.function)],
       ['Error', (job) => [failure(job), doubts(job)], 'wide'],
-      ['Attempts', (job) => count(job.attempts), 'number optional'],
+      ['Attempts', (job) => count(job.attempts), 'number'],
       ['When', (job) => h('time.muted', time(job.failed_at)), 'number'],
     ], jobs),
     silent.length > 0 && h('footer', h('span.warning.text', `No answer from ${silent.join(', ')}`)));
@@ -200,18 +200,20 @@ function gaveUp({jobs, silent}) {
 export default {
   path: 'jobs',
   title: 'Jobs',
-  load: (get, params, before = []) => Promise.all([
+  load: (get, params, before = [], {status}) => Promise.all([
     {...filterOf(params), after: params.after, limit: PAGE},
     {...filterOf(params), do: 'summary'},
     {do: 'gave_up', servers: params.servers, limit: 10},
     {...filterOf(params), status: false, do: 'statuses'},
-  ].map((request, i) => follow(get, request, before[i]))),
+  ].map((request, i) => (status.quorum ? follow(get, request, before[i]) : {}))),
   pauseMs: (searches) => (searches.some((search) => search.poll) ? 100 : 1000),
   render: ([jobs, {answer: total}, {answer: latest}, {answer: statuses}], cluster, params) => [
     heading('Jobs', STATUSES.get(params.status || 'failed') || STATUSES.get('all')),
     filters(params, statuses),
     // One element, so that the panel keeps the focus.
-    h('.cards', total && summary(total, params), list(jobs, total, cluster, params), latest && gaveUp(latest)),
+    h('.cards', cluster.status.quorum
+      ? [total && summary(total, params), list(jobs, total, cluster, params), latest && gaveUp(latest)]
+      : h('section.card', noMajority('The jobs are unknown'))),
     actionPanel(),
   ],
 };

@@ -62,6 +62,16 @@ function labelOf({x, y}, n, size, lines) {
   return {x: -side * size, y: y < -10 ? -size - 15 * lines : size + 24, anchor, room: n > 3 ? 13 : 18};
 }
 
+// A long name loses its beginning, unless that is where it differs from the other names.
+function clipped(name, others, room) {
+  if (name.length <= room) return name;
+  const end = name.slice(1 - room);
+  const [at] = others.filter((other) => other !== name && other.endsWith(end))
+    .map((other) => name.split('').findIndex((letter, i) => letter !== other[i]));
+  const from = Math.max(0, at + 5 - room);
+  return at === undefined ? `…${end}` : `${from > 0 ? '…' : ''}${name.slice(from, from + room - 2)}…`;
+}
+
 function vertex(member, cluster, n, size) {
   const isSelf = member.name === cluster.status.name;
   const isLeader = member.name === cluster.status.leader && cluster.status.quorum;
@@ -75,7 +85,7 @@ function vertex(member, cluster, n, size) {
   h('title', [member.name, ...notes].join(', ')),
   h('circle', {r: size}),
   isLeader && h('path', {d: 'M-6 4.5h12l1-8-4 2.5-3-4.5-3 4.5-4-2.5z', transform: `scale(${size / 15})`}),
-  h('text', {x, y}, name.length > room ? `…${name.slice(1 - room)}` : name),
+  h('text', {x, y}, clipped(name, cluster.members.map((each) => shortName(each.name, cluster.members)), room)),
   hasNotes && h('text.note', {x, y: y + 14}, notes.join(' · ')));
 }
 

@@ -4,11 +4,11 @@
 import {plug} from './api.js';
 import {h} from './dom.js';
 import {exceptionCard} from './exceptions.js';
-import {count, textOf} from './format.js';
+import {bytesOf, count, textOf} from './format.js';
 import {statusOf} from './sandboxes.js';
 import {loadFailing} from './server.js';
 import {loadServers, summary} from './servers.js';
-import {card, choices, empty, link, more, muted, nodeName, pill, searchField, table} from './widgets.js';
+import {card, choices, empty, link, muted, nextPage, nodeName, pill, searchField, table} from './widgets.js';
 
 const PAGE = 25;
 
@@ -28,8 +28,8 @@ async function loadKeys(get, {name, search = '', status, after}, cluster) {
     next = part.next;
     requests++;
   } while (next && rows.length <= PAGE);
-  const errors = new Map(broken.map((row) => [row.server, row.reason]));
-  return {rows: rows.slice(0, PAGE).map((row) => ({...row, loadError: errors.get(row.id)})),
+  const errors = new Map(broken.map((row) => [bytesOf(row.key), row.reason]));
+  return {rows: rows.slice(0, PAGE).map((row) => ({...row, loadError: errors.get(bytesOf(row.key))})),
     hasMore: rows.length > PAGE, hasFailing: broken.length > 0, requests};
 }
 
@@ -45,11 +45,11 @@ function keys({rows, hasMore, hasFailing, total}, cluster, params) {
     rows.length === 0 ? empty('No keys', 'No server matches.') : h('.compact.keys', {class: subject}, table([
       ['Key', (s) => h('a.id', {href: link('server', {id: s.key})}, s.id.slice(s.id.indexOf('/') + 1))],
       ['Status', (s) => statusOf(s, cluster)],
-      plug.mode !== 'local' && params.status !== 'failing' && ['Owner', (s) => nodeName(s.worker), 'optional'],
+      plug.mode !== 'local' && params.status !== 'failing' && ['Owner', (s) => nodeName(s.worker)],
     ].filter(Boolean), rows)),
     (hasMore || params.after) && h('footer', muted('In the order of their keys'),
       params.after && h('a', {href: page()}, 'First page'),
-      hasMore && more(page({after: rows[rows.length - 1].key}), 'Next page')));
+      hasMore && nextPage(page({after: rows[rows.length - 1].key}))));
 }
 
 export default {
@@ -64,7 +64,7 @@ export default {
     h('header.heading', h('div', h('a.back', {href: link('servers')}, 'Servers'),
       h('h1', h('span.id', textOf(params.name || '')), data.total.keeps_raising && pill('critical', 'Raising')))),
     // One element, so that a first exception doesn't take the focus from the search.
-    h('.cards', summary(data), exceptionCard(data.latest_exceptions, data.messages)),
+    h('.cards', summary(data, cluster), exceptionCard(data.latest_exceptions, data.messages)),
     keys(data, cluster, params),
   ],
 };

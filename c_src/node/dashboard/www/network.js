@@ -33,7 +33,7 @@ function matrix(cluster) {
   const names = linkedMembers(cluster).map((member) => member.name);
   const title = (name, scope) => h('th', {scope, title: name}, shortName(name, cluster.members));
   return [
-    h('.scroll', h('table.matrix',
+    h('.scroll', h('table.matrix', {style: `min-width:${(names.length + 1) * 52}px`},
       h('thead', h('tr', h('th.muted', 'from ╲ to'), names.map((name) => title(name, 'col')))),
       h('tbody', names.map((from) =>
         h('tr', title(from, 'row'), names.map((to) => cell(cluster, from, to))))))),
@@ -59,8 +59,9 @@ function condition(member, {partitions}) {
   return pill('warning', member.silent_ms === null ? 'Never seen' : `Silent for ${duration(member.silent_ms)}`);
 }
 
-function replicas(row) {
+function replicas(row, {quorum}) {
   if (!row || row.states === 0) return none();
+  if (!quorum) return muted(`Last seen ${count(row.complete)} of ${count(row.states)}`);
   return meter(row.complete / row.states, `${count(row.complete)} of ${count(row.states)}`,
     {tone: row.complete === row.states ? '' : 'warning'});
 }
@@ -84,8 +85,8 @@ export default {
         ['Status', (m) => condition(m, cluster)],
         ['Role', (m) => (m.role === 'unknown' ? none() : words(m.role))],
         ['Standing', (m) => words(m.standing)],
-        ['Address', (m) => (m.address ? h('span.id', m.address) : none()), 'optional'],
-        ['Fully replicated states', (m) => replicas(stores.find((row) => row.name === m.name))],
+        ['Address', (m) => (m.address ? h('span.id', m.address) : none())],
+        ['Fully replicated states', (m) => replicas(stores.find((row) => row.name === m.name), cluster.status)],
       ], [...cluster.members].sort((a, b) => a.name.localeCompare(b.name, 'en', {numeric: true})))),
     ];
   },

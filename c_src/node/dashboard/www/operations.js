@@ -67,7 +67,7 @@ function alertList(alerts, {health}) {
     ['Alert', (alert) => h('code', alert.name)],
     ['Status', (alert) => pill(alertTone(alert), words(alert.status))],
     ['About', (alert) => nodeName(alert.about)],
-    ['Detail', (alert) => h('span.muted.text', alert.detail), 'optional'],
+    ['Detail', (alert) => h('span.muted.text', alert.detail)],
   ], open));
 }
 

@@ -8,7 +8,7 @@ import {commandsOf, linkOf, titleOf} from './findings.js';
 import {bytes, count, duration, latency, number, perSecond, plural, shortName} from './format.js';
 import {ring} from './links.js';
 import {callCharts} from './servers.js';
-import {card, command, link, mark, more, muted, prose, tile} from './widgets.js';
+import {LAST_SEEN, card, command, link, mark, more, muted, prose, tile} from './widgets.js';
 
 const MIB = 1024 * 1024;
 
@@ -72,19 +72,20 @@ function tiles({status, partitions, members}, {names, points}) {
   const partial = status.states - status.states_complete;
   const idle = [[status.sandboxes_failed, 'failed'], [waiting, 'waiting'], [status.sandboxes_sleeping, 'asleep']]
     .filter(([n]) => n > 0).map(([n, what]) => `${count(n)} ${what}`).join(' · ');
+  const known = (note, tone) => (status.quorum ? [note, tone] : [LAST_SEEN]);
   return h('.tiles',
     tile('network', 'Members', expected.length - away, expected.length,
       away > 0 ? `${count(away)} unreachable` : `Term ${count(status.term)}`, away > 0 && 'warning'),
     tile('workers', 'Workers', status.workers, null,
-      silent > 0 ? `${count(silent)} unreachable` : 'With a lease', silent > 0 && 'warning'),
+      ...known(silent > 0 ? `${count(silent)} unreachable` : 'With a lease', silent > 0 && 'warning')),
     tile('sandboxes', 'Sandboxes', status.sandboxes, null,
-      idle || (!status.quorum ? 'As last known' : status.sandboxes > 0 ? 'All have an owner' : 'None yet'),
-      status.sandboxes_failed + waiting > 0 && 'warning'),
+      ...known(idle || (status.sandboxes > 0 ? 'All have an owner' : 'None yet'),
+        status.sandboxes_failed + waiting > 0 && 'warning')),
     status.locks > 0 && tile('locks', 'Locks held', status.locks_held, status.locks,
-      status.locks_failed > 0 ? `${count(status.locks_failed)} failed` : 'None has failed',
-      status.locks_failed > 0 && 'warning'),
+      ...known(status.locks_failed > 0 ? `${count(status.locks_failed)} failed` : 'None has failed',
+        status.locks_failed > 0 && 'warning')),
     tile('network', 'States', status.states, null,
-      partial > 0 ? `${count(partial)} miss a replica` : 'Fully replicated', partial > 0 && 'warning'));
+      ...known(partial > 0 ? `${count(partial)} miss a replica` : 'Fully replicated', partial > 0 && 'warning')));
 }
 
 const charts = (slots) => h('.charts',

@@ -9,7 +9,8 @@ import {loadFailing, loadServer, serverCards} from './server.js';
 import {traces} from './traces.js';
 import {loadTree, treeCards} from './tree.js';
 import {violationTable} from './violations.js';
-import {card, command, commandLine, empty, facts, link, muted, nodeName, none} from './widgets.js';
+import {LAST_SEEN, card, command, commandLine, empty, facts, link, muted, noMajority, nodeName, none}
+  from './widgets.js';
 
 const TRACES_MS = 3000;
 
@@ -41,20 +42,20 @@ const owner = (tone, worker, epoch, what, when) =>
     h('div', h('time', when), h('p.id.muted', `epoch ${epoch}`)));
 
 function owners({sandbox, owners: earlier, owners_since: since}, {status}) {
-  const [tone, title] = status.quorum ? ['ok', 'Current owner'] : ['idle', 'Last known owner'];
+  const [tone, title, when] = status.quorum ? ['ok', 'Current owner', 'now'] : ['idle', 'Last known owner', ''];
   return card('Owners', muted(`since ${time(since)}`),
     h('ol.owners',
-      sandbox && sandbox.worker && owner(tone, sandbox.worker, sandbox.epoch, title, 'now'),
+      sandbox && sandbox.worker && owner(tone, sandbox.worker, sandbox.epoch, title, when),
       earlier.map(({worker, epoch, cause, ended, load}) => owner(CAUSES[cause][0], worker, epoch,
         CAUSES[cause][1] + (load ? `; the worker was hot: CPU ${load.cpu} %, memory ${load.memory} %` : ''),
         ended === null ? 'before this member started' : `until ${time(ended)}`))),
     earlier.length === 0 && h('p.muted', 'This member has seen no earlier owner.'));
 }
 
-function details(sandbox, isServer) {
+function details(sandbox, isServer, {quorum}) {
   const reserved = [sandbox.cpu > 0 && `${count(sandbox.cpu)} millicores`,
     sandbox.memory > 0 && `${count(sandbox.memory)} MiB`].filter(Boolean);
-  return card('Details', null, facts([
+  return card('Details', !quorum && muted(LAST_SEEN), facts([
     ['Owner', nodeName(sandbox.worker)],
     ['Process', sandbox.pid ? h('span.id', sandbox.pid) : none()],
     ['Epoch', h('span.id', sandbox.epoch)],
@@ -80,9 +81,10 @@ const view = {
     const isFresh = before && before.id === id && Math.abs(Date.now() - before.traced) < TRACES_MS;
     const [data, violations, spans, server, [broken]] = await Promise.all([get('sandbox', {id}),
       get('violations', {id}), isFresh ? before.spans : get('traces', {id}),
-      loadServer(get, params, before && before.server), loadFailing(get, cluster, {prefix: id, limit: 1})]);
+      loadServer(get, params, before && before.server, cluster.status),
+      loadFailing(get, cluster, {prefix: id, limit: 1})]);
     if (data.sandbox && broken && broken.server === data.sandbox.id) data.sandbox.loadError = broken.reason;
-    const tree = await loadTree(get, id, data.sandbox, before && before.tree);
+    const tree = cluster.status.quorum && await loadTree(get, id, data.sandbox, before && before.tree);
     return {...data, id, violations, spans, server, tree, traced: isFresh ? before.traced : Date.now()};
   },
   pauseMs: ({server, tree}) => ((tree || server).status === 'pending' ? 150 : 1000),
@@ -90,18 +92,22 @@ const view = {
     const {sandbox} = data;
     const id = textOf(params.id || '');
     const [name] = id.split('/');
-    const missing = h('section.card', empty(`No such ${this.path}`, 'It was removed, or it never existed.'));
+    const {quorum} = cluster.status;
+    const missing = h('section.card', quorum ? empty(`No such ${this.path}`, 'It was removed, or it never existed.')
+      : noMajority(`This ${this.path} is unknown`));
     const top = [
       h('header.heading', h('div',
         this === view ? h('a.back', {href: link('sandboxes')}, 'Sandboxes')
           : h('a.back.text', {href: link('module', {name: encodeURIComponent(name)})}, name),
         h('h1', h('span.id', id), sandbox && statusOf(sandbox, cluster)))),
-      serverCards(data.server, params),
-      data.tree && treeCards(data.tree),
+      quorum ? [serverCards(data.server, params), data.tree && treeCards(data.tree)]
+        : ((sandbox && sandbox.tree) || data.server.status !== 'not_found') &&
+          h('section.card', noMajority('Its state and its work are unknown')),
     ];
     return plug.mode === 'local' ? [top, !sandbox && missing] : [
       top,
-      h('.pair', sandbox ? details(sandbox, data.server.status === 'ok') : missing, owners(data, cluster)),
+      h('.pair', sandbox ? details(sandbox, data.server.status === 'ok', cluster.status) : missing,
+        owners(data, cluster)),
       data.violations.length > 0 && card('Violations', null, violationTable(data.violations)),
       traces(data.spans),
       sandbox && card('Commands', null, commandsOf(sandbox).map(([what, verb]) =>

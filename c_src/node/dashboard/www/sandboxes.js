@@ -3,21 +3,19 @@
 
 import {h} from './dom.js';
 import {bytesOf, count, textOf, words} from './format.js';
-import {choices, empty, heading, icon, link, more, muted, nodeName, pill, sandboxLink, searchField, table}
-  from './widgets.js';
+import {choices, empty, heading, icon, link, more, muted, nextPage, nodeName, pill, sandboxLink, searchField,
+  statusPill, table} from './widgets.js';
 
 const PAGE = 50;
 const TONES = {
   running: 'ok', starting: 'idle', unplaced: 'warning', failed: 'critical', sleeping: 'idle', stopping: 'idle',
 };
 
-export function statusOf(sandbox, {partitions}) {
+export function statusOf(sandbox, {status, partitions}) {
   if (sandbox.loadError) return h('span.labels', pill('critical', 'Can’t load'), h('span.label.id', sandbox.loadError));
-  // Without a majority the registry can't change, although the owner has stopped.
-  const isSilent = partitions.missing.includes(sandbox.worker);
-  const isUnsure = sandbox.worker && (isSilent || !partitions.quorum);
+  const isSure = status.quorum && !partitions.missing.includes(sandbox.worker);
   return h('span.labels',
-    isUnsure ? pill('idle', `Last seen ${sandbox.status}`) : pill(TONES[sandbox.status], words(sandbox.status)),
+    statusPill(isSure, TONES[sandbox.status], sandbox.status),
     ['moving', 'pinned', 'quarantined'].map((flag) => sandbox[flag] && h('span.label', flag)));
 }
 
@@ -71,8 +69,8 @@ export default {
           : h('.compact', table([
             ['Id', (s) => sandboxLink(s.id, s.key)],
             ['Status', (s) => statusOf(s, cluster)],
-            ['Owner', (s) => nodeName(s.worker), 'optional'],
-            ['Epoch', (s) => h('span.id.muted', s.epoch), 'number optional'],
+            ['Owner', (s) => nodeName(s.worker)],
+            ['Epoch', (s) => h('span.id.muted', s.epoch), 'number'],
           ], rows)),
         error ? h('footer', pill('warning', `Evicted sandboxes are missing: ${error}`))
           : params.search && cluster.status.sandboxes_evicted > 0 &&
@@ -80,7 +78,7 @@ export default {
         (hasMore || params.after) && h('footer',
           muted(`${count(rows.length)} of ${count(counts[params.status] || total)}, in the order of their ids`),
           params.after && h('a', {href: link('sandboxes', {...params, after: null})}, 'First page'),
-          hasMore && more(link('sandboxes', {...params, after: rows[rows.length - 1].key}), 'Next page'))),
+          hasMore && nextPage(link('sandboxes', {...params, after: rows[rows.length - 1].key})))),
     ];
   },
 };

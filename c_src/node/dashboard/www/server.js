@@ -4,6 +4,7 @@
 import {plug, pollOf, showsStates} from './api.js';
 import {h} from './dom.js';
 import {bytes, count, duration, latency, time, words} from './format.js';
+import {limitWait} from './limits.js';
 import {timelineCard} from './timeline.js';
 import {card, empty, link, more, muted, none, pill, table} from './widgets.js';
 
@@ -33,14 +34,16 @@ async function askWorker(get, params) {
 // The servers that can't load their states. Only workers know them, so they are asked only if the
 // health has that finding, or can't tell.
 export async function loadFailing(get, cluster, params) {
-  const {findings = [], more: left = 0} = cluster ? cluster.health : {};
+  const {findings, more: left} = cluster.health;
+  if (!cluster.status.quorum) return [];
   if (plug.mode !== 'local' && left === 0 && !findings.some(({name}) => name === 'servers_not_loading')) return [];
   return (await askWorker(get, {...params, do: 'not_loading'})).servers || [];
 }
 
 // A state and a timeline are read again only when the server has another version.
-export async function loadServer(get, {id, version}, before) {
+export async function loadServer(get, {id, version}, before, {quorum}) {
   const server = await get('server', {id});
+  if (!quorum) return server;
   const {details} = server;
   const hasHistory = details && details.counts && details.counts.versions > 0;
   if (hasHistory && details.size > TIMELINE_BYTES) {
@@ -67,7 +70,7 @@ export function workStatus(row) {
     return [pill('idle', isSleep ? 'Sleeping' : 'Awaiting'), ' ', label({name: isSleep ? row.wait : row.waits_for}),
       muted(` since ${time(row.waiting_since)}`, row.at && [isSleep ? ' · ends ' : ' · times out ', due(row)])];
   }
-  if (row.queued_at) return ['Waits for ', h('span.id', row.limit || 'its turn'), ' · ', ago({since: row.queued_at})];
+  if (row.queued_at) return ['Waits for ', row.limit ? limitWait(row) : 'its turn', ' · ', ago({since: row.queued_at})];
   if (row.status === 'waiting') return [pill('idle', 'Waiting'), muted(' next attempt ', due(row))];
   return pill({held: 'warning', failed: 'critical'}[row.status] || 'ok', words(row.status));
 }

@@ -6,7 +6,8 @@ import {chart} from './charts.js';
 import {h} from './dom.js';
 import {exceptionCard, loadMessages} from './exceptions.js';
 import {count, duration, latency, number, perSecond, plural, textOf} from './format.js';
-import {card, empty, heading, link, mark, muted, none, pill, searchField, table, tile} from './widgets.js';
+import {LAST_SEEN, card, empty, heading, link, mark, more, muted, none, pill, searchField, table, tile}
+  from './widgets.js';
 
 const P99_MAX_US = 3276800; // the bound of the last bucket
 
@@ -25,18 +26,21 @@ export function callCharts({history}) {
     chart(slots, 'p99', ({i}) => (history.p99_us[i] ?? NaN) / 1000, latency));
 }
 
-export function summary(data) {
+// Workers report waiting work and failing timers, but without a majority they run no servers.
+export function summary(data, {status: {quorum}}) {
   const {total} = data;
   return [
     // In a cluster this is a finding.
     plug.mode === 'local' && data.modules.filter((row) => row.keeps_raising).map((row) =>
       h('.banner.warning', mark('warning'), h('strong.text', `Calls to ${row.module} keep raising.`))),
     h('.tiles',
-      tile(null, 'Awake', total.awake, total.awake + total.asleep, `${count(total.asleep)} asleep`),
+      tile(null, 'Awake', total.awake, total.awake + total.asleep,
+        quorum ? `${count(total.asleep)} asleep` : LAST_SEEN),
       tile(null, 'Calls in the last minute', total.calls, null, `p99 ${p99(total.p99_us)}`),
       tile(null, 'Errors in the last minute', total.errors, null,
         [total.errors > 0 && `${percent(errorShare(total))} of calls`, plural(total.exceptions, 'exception')]
           .filter(Boolean).join(' · '), total.errors + total.exceptions > 0 && errorTone(total)),
+      !quorum ? tile(null, 'Waiting work', null, null, 'There is no majority') :
       tile(null, 'Waiting work', total.waiting_work, null,
         total.timers_failing > 0 ? `${plural(total.timers_failing, 'server')} with a failing timer`
           : 'Jobs, messages and projections', total.timers_failing > 0 && 'warning')),
@@ -60,7 +64,7 @@ function errors(row) {
     percent(errorShare(row)));
 }
 
-// The field by which it sorts, its title, and its cell.
+// The field by which it sorts, its title, its cell, and whether it needs a majority.
 const COLUMNS = [
   ['awake', 'Awake', (row) => count(row.awake)],
   ['asleep', 'Asleep', (row) => muted(count(row.asleep))],
@@ -69,11 +73,11 @@ const COLUMNS = [
   ['error_share', 'Errors', errors],
   ['p99_us', 'p99', (row) => (row.p99_us === null ? none() : p99(row.p99_us))],
   ['timers_failing', 'Failing timers',
-    (row) => (row.timers_failing ? pill('warning', count(row.timers_failing)) : none())],
-  ['waiting_work', 'Waiting work', (row) => (row.waiting_work ? count(row.waiting_work) : none())],
+    (row) => (row.timers_failing ? pill('warning', count(row.timers_failing)) : none()), true],
+  ['waiting_work', 'Waiting work', (row) => (row.waiting_work ? count(row.waiting_work) : none()), true],
 ];
 
-function modules(all, params) {
+function modules(all, {status}, params) {
   const text = textOf(params.search || '').toLowerCase();
   const order = params.sort || 'keeps_raising';
   const rows = all.filter((row) => row.module.toLowerCase().includes(text))
@@ -84,16 +88,18 @@ function modules(all, params) {
     h('.tools', searchField('servers', params, 'Filter modules'), muted(plural(rows.length, 'module'))),
     rows.length === 0 ? empty('No modules', 'None matches this filter.') : table([
       ['Module', name, null, sorter(null, 'Module')],
-      ...COLUMNS.map(([sort, title, cell]) => [title, cell, 'number', sorter(sort, title)]),
+      ...COLUMNS.map(([sort, title, cell, needsMajority]) =>
+        [title, needsMajority && !status.quorum ? () => muted('Unknown') : cell, 'number', sorter(sort, title)]),
     ], rows));
 }
 
-const limits = (rows) => rows && rows.length > 0 && card('Limits for jobs', null, table([
-  ['Limit', (row) => h('span.id', row.name)],
-  ['Running', (row) => count(row.running), 'number'],
-  ['Waiting', (row) => count(row.waiting), 'number'],
-  ['Longest wait', (row) => (row.waiting ? duration(row.longest_wait_ms) : none()), 'number'],
-], rows));
+const limits = (rows) => rows && rows.length > 0 && card('Limits for jobs',
+  more(link('jobs', {status: 'queued'}), 'Why jobs wait'), table([
+    ['Limit', (row) => h('span.id', row.name)],
+    ['Running', (row) => count(row.running), 'number'],
+    ['Waiting', (row) => count(row.waiting), 'number'],
+    ['Longest wait', (row) => (row.waiting ? duration(row.longest_wait_ms) : none()), 'number'],
+  ], rows));
 
 export async function loadServers(get, module, before) {
   const data = await get('servers', {module});
@@ -109,7 +115,8 @@ export default {
     data.modules.length === 0
       ? card('Modules', null, empty('No servers yet', 'A module with ', h('code', 'use Quorate.Server'),
         ' appears here with its first call. ', h('code', 'mix quorate.gen.server'), ' creates such a module.'))
-      : [summary(data), modules(data.modules, params), limits(data.limits),
+      : [summary(data, cluster), modules(data.modules, cluster, params),
+        cluster.status.quorum && limits(data.limits),
         exceptionCard(data.latest_exceptions, data.messages)],
   ],
 };

@@ -3,6 +3,7 @@
 
 import {h} from './dom.js';
 import {duration, latency, sentence, time, words} from './format.js';
+import {limitWait} from './limits.js';
 import {card, muted} from './widgets.js';
 
 const GAPS = {
@@ -53,7 +54,8 @@ function line(row, [from, to], place) {
     h('span.id.muted', row.job),
     h('.text', h('strong', words(row.event)), ' ',
       h('span.id', row.name || row.function || row.to || (row.event === 'run' && row.run)), ' ',
-      muted(row.reason || (!row.value && row.outcome), row.until && `until ${time(row.until)}`), ' ',
+      row.limit ? ['for ', limitWait(row)]
+        : muted(row.reason || (!row.value && row.outcome), row.until && `until ${time(row.until)}`), ' ',
       row.value && h('code.label', row.value), doubts(row)),
     h('.lane', h('i', {style: `left:${place(from)}%;width:${place(to) - place(from)}%`})),
     muted(to > from && took(to - from)));

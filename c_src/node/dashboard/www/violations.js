@@ -6,12 +6,13 @@ import {count, time, words} from './format.js';
 import {empty, heading, muted, nodeName, sandboxLink, table} from './widgets.js';
 
 export const violationTable = (rows, hasSandbox) => table([
-  hasSandbox && ['Sandbox', (row) => (row.sandbox === null ? muted('unknown') : sandboxLink(row.sandbox))],
+  hasSandbox && ['Sandbox', (row) =>
+    (row.sandbox === null ? muted('unknown') : sandboxLink(row.sandbox, row.key))],
   ['Kind', (row) => words(row.kind)],
   ['Object', (row) => (row.object === null ? muted('not kept') : h('span.id', row.object)), 'wide'],
   ['Count', (row) => count(row.count)],
   ['Last', (row) => time(row.last)],
-  ['Worker', (row) => nodeName(row.worker), 'optional'],
+  ['Worker', (row) => nodeName(row.worker)],
 ].filter(Boolean), rows);
 
 export default {

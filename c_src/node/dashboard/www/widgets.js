@@ -3,7 +3,7 @@
 
 import {query} from './api.js';
 import {h, redraw} from './dom.js';
-import {count, shellWord, textOf} from './format.js';
+import {count, shellWord, textOf, words} from './format.js';
 
 const ICONS = {
   ok: 'M3.5 8.5l3 3 6-7',
@@ -23,11 +23,15 @@ export const icon = (name) =>
 export const mark = (tone) => h('span.mark', {class: tone, role: 'img', 'aria-label': tone}, icon(tone));
 
 export const pill = (tone, text) => h('span.pill', {class: tone}, text);
+// Without a majority the registry can't change, although leases expire and the other side goes on.
+export const statusPill = (isSure, tone, status) =>
+  (isSure ? pill(tone, words(status)) : pill('idle', `Last seen ${status.replace(/_/g, ' ')}`));
 export const muted = (...children) => h('span.muted', ...children);
 export const none = () => muted('–');
 
 export const link = (view, params = {}) => `#/${view}${query(params)}`;
 export const more = (href, text) => h('a.more', {href}, text, icon('arrow'));
+export const nextPage = (href) => h('a.more', {href, 'data-key': 'next'}, 'Next page', icon('arrow'));
 export const sandboxLink = (id, key = encodeURIComponent(id)) =>
   h('a.id', {href: link('sandbox', {id: key})}, id);
 
@@ -48,16 +52,19 @@ export const card = (title, aside, ...body) =>
 
 export const tile = (view, title, value, total, note, tone) =>
   h(view ? 'a.card.tile' : '.card.tile', {href: view && link(view)}, h('h2', title),
-    h('strong', count(value), total !== null && muted(` of ${count(total)}`)),
+    h('strong', value === null ? 'Unknown' : count(value), total !== null && muted(` of ${count(total)}`)),
     h('span', {class: tone || 'muted'}, note));
 
 export const empty = (title, ...note) => h('.empty', h('strong', title), h('p.muted', ...note));
 
+export const LAST_SEEN = 'As last seen with a majority';
+export const noMajority = (title) => empty(title, 'This member has no majority. ',
+  more(link('findings'), 'What to do'));
+
 export const facts = (pairs) =>
   h('dl.facts', pairs.filter(Boolean).map(([name, value]) => h('div', h('dt', name), h('dd', value))));
 
-// A column is [title, cell of a row, class, head]. On a phone each row becomes a block, and the
-// columns of the class `optional` are hidden.
+// A column is [title, cell of a row, class, head]. In a narrow window each row becomes a block.
 export function table(columns, rows) {
   return h('table.rows',
     h('thead', h('tr', columns.map(([title, , kind, head = title]) => h('th', {class: kind, scope: 'col'}, head)))),
@@ -77,6 +84,12 @@ export const choices = (label, list) =>
   h('nav.choices', {'aria-label': label}, list.map(([text, href, isCurrent, n]) =>
     h('a', {href, 'aria-current': isCurrent && 'true'}, text, n !== undefined && muted(n))));
 
+// For a field that changes the address. It keeps its text, which other changes of the address reset.
+export function navigate(how, href) {
+  history[how](null, '', href);
+  window.dispatchEvent(new Event('navigate'));
+}
+
 let typing;
 
 // The text is the parameter `search` of the address, so a search can be shared.
@@ -86,7 +99,7 @@ export function searchField(view, params, label) {
     const search = encodeURIComponent(target.value.trim());
     clearTimeout(typing);
     typing = setTimeout(() => {
-      if (location.hash === from) location.replace(link(view, {...params, search, after: null}));
+      if (location.hash === from) navigate('replaceState', link(view, {...params, search, after: null}));
     }, 150);
   };
   return h('label.search', icon('search'),
@@ -100,9 +113,9 @@ export function commandLine(cluster, verb, ...keys) {
   const {name} = cluster.status;
   const {address} = cluster.members.find((member) => member.name === name) || {};
   const target = `-t ${shellWord(encodeURIComponent(address ? `${name}=${address}` : name))}`;
-  const words = keys.map(shellWord);
+  const quoted = keys.map(shellWord);
   const isLikeOption = keys.some((key) => textOf(key).startsWith('-'));
-  return ['quorate', verb, ...(isLikeOption ? [target, '--', ...words] : [...words, target])].join(' ');
+  return ['quorate', verb, ...(isLikeOption ? [target, '--', ...quoted] : [...quoted, target])].join(' ');
 }
 
 let copied = null;
@@ -126,5 +139,5 @@ function forgetCopy() {
 
 export const command = (text) =>
   h('.command', h('code', text),
-    h('button', {type: 'button', onclick: (event) => copy(event.currentTarget, text), onblur: forgetCopy},
-      icon(copied === text ? 'ok' : 'copy'), h('span', copied === text ? 'Copied' : 'Copy')));
+    h('button', {type: 'button', 'data-key': text, onclick: (event) => copy(event.currentTarget, text),
+      onblur: forgetCopy}, icon(copied === text ? 'ok' : 'copy'), copied === text ? 'Copied' : 'Copy'));

@@ -8,7 +8,8 @@ import {card, empty, heading, link, meter, muted, nodeName, none, pill, sandboxL
 
 const SHOWN = 100;
 
-function condition(worker, {partitions}) {
+function condition(worker, {status, partitions}) {
+  if (!status.quorum) return pill('idle', worker.up ? 'Last seen up' : 'Last seen without a lease');
   if (!worker.up) return pill('idle', 'No lease');
   if (partitions.missing.includes(worker.name)) return pill('warning', 'Unreachable');
   if (worker.standing !== 'open') return pill('warning', words(worker.standing));
@@ -31,9 +32,12 @@ function slots({sandboxes, capacity}) {
     : count(sandboxes);
 }
 
+const isMeasured = (worker, {status, partitions}) =>
+  worker.up && status.quorum && !partitions.missing.includes(worker.name);
+
 // The measured load, and the share of the capacity that sandboxes have reserved.
-function load(worker, resource, {partitions}) {
-  if (!worker.up || partitions.missing.includes(worker.name)) return none();
+function load(worker, resource, cluster) {
+  if (!isMeasured(worker, cluster)) return none();
   const reserved = worker.committed[resource] / worker.capacity[resource];
   return meter(worker.load[resource] / 100, `${worker.load[resource]} %`,
     {note: Number.isFinite(reserved) ? `${count(reserved * 100)} % reserved` : 'no limit'});
@@ -49,7 +53,8 @@ const WEIGHTS = [
 
 const heaviestLists = (heaviest) => h('.heaviest', WEIGHTS.map(([key, title, format]) =>
   h('div', h('h3', title), heaviest[key].length === 0 ? h('p.muted', 'None')
-    : h('ol', heaviest[key].slice(0, 5).map((row) => h('li', sandboxLink(row.id), muted(format(row.value))))))));
+    : h('ol', heaviest[key].slice(0, 5).map((row) =>
+      h('li', sandboxLink(row.id, row.key), muted(format(row.value))))))));
 
 export default {
   path: 'workers',
@@ -78,8 +83,8 @@ export default {
             ['Sandboxes', slots],
             ['CPU', (w) => load(w, 'cpu', cluster)],
             ['Memory', (w) => load(w, 'memory', cluster)],
-            ['Run queue', (w) => (w.up ? count(w.load.run_queue) : none()), 'number optional'],
-            ['Member', (w) => nodeName(w.up && w.member), 'optional'],
+            ['Run queue', (w) => (isMeasured(w, cluster) ? count(w.load.run_queue) : none()), 'number'],
+            ['Member', (w) => nodeName(w.up && w.member)],
           ], found.slice(0, SHOWN))),
       card('Heaviest sandboxes',
         heaviest.missing.length > 0 &&
