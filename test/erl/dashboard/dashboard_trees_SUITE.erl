@@ -156,8 +156,7 @@ troubled_session() ->
     {ok, Cart} = Call(cart, pid),
     exit(Cart, kill),
     ?awaitMatch({ok, ok}, Call(cart, {watch, whereis(init)})),
-    {ok, ok} = Call(uploads, {put, ?KEY, make_ref()}),
-    ?awaitMatch(ok, quorate:checkpoint_now(Id)).
+    ?assertMatch({error, {not_carried, _}}, Call(uploads, {count, ?KEY})).
 
 create(Id, Spec, Options) ->
     {ok, _} = 'Elixir.Quorate':create_sandbox(Id, Spec,

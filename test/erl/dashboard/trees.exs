@@ -36,6 +36,9 @@ defmodule Session.Part do
     {:reply, :ok, put_in(state.items[Process.monitor(pid)], pid)}
   end
 
+  def handle_call({:count, key}, _, state),
+    do: {:reply, :ok, put_in(state.items[key], :atomics.new(1, []))}
+
   def handle_call({:put, key, value}, _, state),
     do: {:reply, :ok, put_in(state.items[key], value)}
 end
