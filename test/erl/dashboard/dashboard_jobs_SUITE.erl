@@ -112,10 +112,7 @@ filters_and_pages(Config) ->
     click(B, ".summary a[href*=invoice]"),
     await_texts(B, ".job header a", ids([50, 51])),
     screenshots(B, "member"),
-    ct_browser:emulate(B, 360, light),
-    ?assert(ct_browser:run(B, "document.documentElement.scrollWidth", []) =< 360),
-    ct_dashboard:screenshot(B, "jobs-phone"),
-    ct_browser:emulate(B, 1280, light),
+    ct_dashboard:assert_readable(B, "jobs-command", [360]),
     Enter = fun(Field, Text) ->
         ct_browser:type(B, ["[name=", Field, "]"], Text),
         ct_browser:press(B, [16#E007])
@@ -324,8 +321,8 @@ saved_values_are_shown(Config) ->
     B = open(Config, ?ACTIONS, "jobs?servers=Shop.Order%2F91"),
     await_texts(B, ".job .warning .id", [<<"ship">>]),
     click(B, ".job .toggle"),
-    await_texts(B, ".values .id", [<<"ship">>, <<"\"approval\"">>, <<"zip">>, <<"{:charge, 1}">>]),
-    [_, _, <<"{:ok, 2134}">>, Charge] = texts(B, ".values code"),
+    await_texts(B, ".values .id", [<<"ship">>, <<"\"approval\"">>, <<"{:charge, 1}">>, <<"zip">>]),
+    [_, _, Charge, <<"{:ok, 2134}">>] = texts(B, ".values code"),
     ?assert(has(Charge, [<<"#Shop.Card<...>">>])),
     ?assertEqual([], texts(B, "main img")),
     await_texts(B, ".choices [aria-current] .muted", [<<"1">>]),

@@ -76,6 +76,7 @@ a_tree_is_drawn(Config) ->
     ?assert(lists:member(<<"{tab, 2}">>, texts(B, ".branch"))),
     ?assertNotEqual(nomatch, string:find(lists:last(texts(B, "pre.state")), ?KEY)),
     ?assertEqual([], texts(B, "main b")),
+    ct_dashboard:assert_readable(B, "tree", [1280, 400]),
     screenshots(B, "terms").
 
 the_page_wakes_nothing(Config) ->
@@ -155,8 +156,7 @@ troubled_session() ->
     {ok, Cart} = Call(cart, pid),
     exit(Cart, kill),
     ?awaitMatch({ok, ok}, Call(cart, {watch, whereis(init)})),
-    {ok, ok} = Call(uploads, {put, ?KEY, make_ref()}),
-    ?awaitMatch(ok, quorate:checkpoint_now(Id)).
+    ?assertMatch({error, {not_carried, _}}, Call(uploads, {count, ?KEY})).
 
 create(Id, Spec, Options) ->
     {ok, _} = 'Elixir.Quorate':create_sandbox(Id, Spec,
