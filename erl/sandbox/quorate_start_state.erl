@@ -75,6 +75,7 @@ hand_out({Id, Epoch}, Options, Child, Start) ->
     Role = role(Epoch, Child),
     _ = case {Role, Start} of
             {open, {chain, Chain}} -> quorate_chain_writer:start(Id, Epoch, {Chain, Options});
+            {server, _} -> quorate_writer:orphan(Id, Epoch, Version);
             _ -> ok
         end,
     ok = quorate_node_table:put_role(Id, Epoch, Role),

@@ -98,9 +98,13 @@ read_lasting(Id, Until) ->
 %% @doc Returns whether a version that was just read can't be lost any more. A read may see a write
 %% that is not acknowledged yet. If the server crashes then, its restart may miss that write, and
 %% supersede it. But if the same process still runs after the read, any later restart finds the
-%% write. `Owner' is what `Ask' has returned before the read.
+%% write, unless that process has started without it (quorate_writer:orphan/3). `Owner' is what
+%% `Ask' has returned before the read.
 -spec will_last(quorate:version() | none, Owner, Ask :: fun(() -> Owner)) -> boolean()
           when Owner :: quorate_server_watchers:owner() | none | unknown.
+will_last(Version, #{acknowledged := Acknowledged, orphaned := Orphaned}, _)
+  when Version > Acknowledged, Version =< Orphaned ->
+    false;
 will_last(Version, #{acknowledged := Acknowledged, server := Server}, Ask)
   when Version > Acknowledged ->
     case Ask() of
