@@ -86,7 +86,10 @@ check(Now, #server{id = Id} = Server) ->
         Overdue ->
             Positions = lists:sublist(Overdue, ?CHECKED_MAX),
             Asked = [{Sender, last_number(Position)} || {Sender, Position} <- Positions],
-            Ask = fun() -> (quorate_host:delivery()):removed(Id, Asked) end,
+            Ask = fun() ->
+                ok = quorate_explore_hooks:take_turn(Id),
+                (quorate_host:delivery()):removed(Id, Asked)
+            end,
             quorate_server_outbox:spawn_attempt(Ask, senders, Positions, Server)
     end.
 

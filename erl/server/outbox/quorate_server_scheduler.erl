@@ -87,6 +87,9 @@ event({timeout, Task}, Server) ->
     quorate_server_jobs:time_out(Task, Server);
 event({interrupt, Task}, Server) ->
     quorate_server_jobs:interrupt(Task, Server);
+%% In an explored test a pause ends by the test's clock.
+event(end_pause, #server{attempts = Attempts} = Server) ->
+    Server#server{attempts = Attempts#attempts{paused_until = none, seen = none}};
 event(_, Server) ->
     Server.
 
@@ -183,6 +186,7 @@ save(Before) ->
                 quorate_server_permits:release_unused(
                   quorate_server_outbox:kill_attempts(all, Refused)),
             ok = quorate_server_health:outbox_refused(Reason, Id),
+            ok = quorate_explore_hooks:note({rate, ?PAUSE_MS, {?OUTBOX, end_pause}}),
             Until = quorate_deadline:in(?PAUSE_MS),
             Paused = Attempts#attempts{save_at = now, seen = none, paused_until = Until},
             Waiting = Server#server{attempts = arm(Until, disarm(Paused))},
@@ -296,7 +300,7 @@ wait(Now, Outbox, #server{attempts = Attempts, options = Options} = Server) ->
            end,
     DueAt = case quorate_outbox:next(Now, Outbox) of
                 infinity -> none;
-                At -> quorate_deadline:in(min(At - Now, Look))
+                At -> quorate_deadline:in(real_ms(At - Now, Look))
             end,
     Next = [DueAt, Attempts#attempts.save_at, quorate_server_jobs:report_hung(Server)],
     Armed = case lists:filter(fun erlang:is_integer/1, Next) of
@@ -304,6 +308,13 @@ wait(Now, Outbox, #server{attempts = Attempts, options = Options} = Server) ->
                 Times -> arm(lists:min(Times), Attempts)
             end,
     Server#server{attempts = Armed#attempts{seen = seen(Outbox, Server)}}.
+
+%% In an explored test the scheduler says when work is due. An alarm would ring in slow runs only.
+real_ms(Ms, Look) ->
+    case ?IS_EXPLORED of
+        true -> Look;
+        false -> min(Ms, Look)
+    end.
 
 look_again(#server{attempts = #attempts{alarm = Alarm} = Attempts} = Server) ->
     At = quorate_deadline:in(?STOPPING_MS),

@@ -274,8 +274,9 @@ request(tasks, Caller, _, Before) ->
 request(runs, Caller, _, Before) ->
     Server = settle(Before),
     answer(Caller, {ok, quorate_server_tasks:deadlines(Server)}, Server);
+%% The clock may have moved further while this request has waited.
 request({clock, Offset}, Caller, _, Before) ->
-    ok = quorate_server_table:put_offset(Offset),
+    ok = quorate_server_table:put_offset(max(Offset, quorate_server_table:offset())),
     Server = quorate_server_jobs:time_out_due(Before),
     answer(Caller, {ok, ok}, quorate_server_scheduler:join_batch(ring(Server)));
 %% This reserved request id marks a request to the outbox, such as a delivery of messages.

@@ -61,7 +61,7 @@
                    skips = [] :: [#skip{}],
                    is_set_up = false :: boolean(),
                    config_keys = [] :: [binary()],        % to delete at the end
-                   plan :: quorate_explore_schedule:plan(),
+                   plan :: quorate_explore_schedule:plan() | quorate_explore_schedule:chooser(),
                    count = 0 :: non_neg_integer(),        % of the points
                    points = [] :: [quorate_explore_schedule:point()], % newest first
                    story = [] :: [quorate_explore_story:line()],      % newest first

@@ -18,11 +18,14 @@
 
 -export([run/4]).
 
--export_type([plan/0, point/0, outcome/0, result/0]).
+-export_type([plan/0, chooser/0, point/0, outcome/0, result/0]).
 
 -import(quorate_explore_reports, [sorted/2, owner/2, who/2, active/2, finish/2, tell/2]).
 
 -type plan() :: [{Point :: non_neg_integer(), quorate_explore_faults:fault()}].
+%% Quorate's own tests draw each fault from those that are possible at its point.
+-type chooser() :: fun((Point :: non_neg_integer(), [quorate_explore_faults:fault()]) ->
+                           quorate_explore_faults:fault() | none).
 %% A decision: its event's shape, the faults that were possible instead, and its line in the report.
 %% Runs are compared by shapes, which leave out the user's data, since times and ids in it may
 %% differ.
@@ -36,7 +39,8 @@
 -define(STOP_MS, 60000).
 -define(LOOK_MS, 20).
 
--spec run(fun(), plan(), quorate_explore_watch:places(), quorate_explore:options()) -> result().
+-spec run(fun(), plan() | chooser(), quorate_explore_watch:places(), quorate_explore:options()) ->
+          result().
 run(Body, Plan, Places, #{cleanup := Cleanup} = Options) ->
     Scope = iolist_to_binary(io_lib:format("manual-~b-~b+explore~s:",
                                            [os:system_time(millisecond),
@@ -157,7 +161,14 @@ settle(Waiting, Earlier, #schedule{until = Until} = Before) ->
             settle(Rest, Earlier ++ Events,
                    S#schedule{watch = quorate_explore_watch:release(Pid, Ref, go, Watch)});
         [] ->
-            {Result, quorate_explore_reports:take(Earlier ++ Events, S)}
+            %% Servers that start again together do so in any order, so their reports are sorted
+            %% together.
+            case Result =:= settled andalso quorate_deadline:left(Until) > 0
+                andalso quorate_explore_servers:follow(S#schedule.servers) =:= changing of
+                true -> settle([], Earlier ++ Events,
+                               S#schedule{watch = quorate_explore_watch:await(1, Watch)});
+                false -> {Result, quorate_explore_reports:take(Earlier ++ Events, S)}
+            end
     end.
 
 %% Internals: the servers that are due
@@ -166,8 +177,8 @@ settle(Waiting, Earlier, #schedule{until = Until} = Before) ->
 %% cluster would wake those by the real clock, which differs from the test's.
 add_due(Asleep, #schedule{servers = Servers, gates = Gates} = S) ->
     Now = quorate_server_table:now(),
-    Working = [Id || {Id, _, running, _} <- quorate_explore_servers:work(Now, Servers),
-                     lists:member(Id, Asleep)],
+    Working = [Id || {Id, _, Status, _} <- quorate_explore_servers:work(Now, Servers),
+                     Status =/= waiting, lists:member(Id, Asleep)],
     Free = [Id || Id <- quorate_explore_servers:due(Now, Servers), not is_in_callback(Id, S)],
     S#schedule{gates = Gates ++ due_gates(Working ++ Free, S)}.
 
@@ -218,16 +229,20 @@ point(#schedule{count = Count, plan = Plan} = Before) ->
             Point = {shape(Next, S), Faults, Line},
             Counted = S#schedule{count = Count + 1, points = [Point | S#schedule.points],
                                  until = deadline(S#schedule.options)},
-            case Plan of
-                [{Count, Fault} | Rest] ->
+            case choose(Plan, Count, Faults) of
+                {none, _} ->
+                    go(Next, tell(Line, offered(Next, Faults, Counted)));
+                {Fault, Rest} ->
                     case lists:member(Fault, Faults) of
                         true -> inject(Fault, Gate, Line, Counted#schedule{plan = Rest});
                         false -> finish(diverged, Counted)
-                    end;
-                _ ->
-                    go(Next, tell(Line, offered(Next, Faults, Counted)))
+                    end
             end
     end.
+
+choose([{Point, Fault} | Rest], Point, _) -> {Fault, Rest};
+choose(Plan, _, _) when is_list(Plan) -> {none, Plan};
+choose(Chooser, Point, Faults) -> {Chooser(Point, Faults), Chooser}.
 
 offered(Next, Faults, #schedule{servers = Servers, to_crash = ToCrash, to_sleep = ToSleep} = S) ->
     Slept = [quorate_explore_servers:id(Number, Servers) || {sleep, Number} <- Faults],

@@ -257,4 +257,5 @@ handle_async(Name, Result, Log) -> {noreply, Log ++ [{Name, Result}]}.
 
 handle_timer(expire, _, Log) -> {noreply, Log ++ [expired]};
 handle_timer(answer, _, Log) -> {noreply, Log, [{reply, get(caller), ok}]};
+handle_timer(note, _, Log) -> {noreply, Log ++ [quorate_server:now()]};
 handle_timer(tick, _, Log) -> {noreply, Log}.

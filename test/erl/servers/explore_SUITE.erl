@@ -20,7 +20,7 @@ all() ->
      repeated_calls_take_turns, released_processes_take_turns, timeouts_of_calls,
      sleep_ignores_real_time, work_of_a_module, not_deterministic, budget, wrong_use,
      a_dying_task_leaves_no_trace, differing_events_read_differently,
-     an_idle_code_server_delays_nothing, nothing_is_left].
+     an_idle_code_server_delays_nothing, the_clock_never_goes_back, nothing_is_left].
 
 init_per_suite(Config) -> ct_explored_node:start(?MODULE, Config).
 
@@ -193,6 +193,20 @@ timeouts_of_calls(Config) ->
         Tests = [fun() -> ?assertEqual([{ok, ok}, ok], concurrently([Meet, Late])) end,
                  fun() -> ?assertEqual({error, timeout}, Meet()) end],
         [?assertMatch({ok, _}, run(Test, #{faults => 0})) || Test <- Tests]
+    end).
+
+%% The server `a' learns of the first jump only after the second.
+the_clock_never_goes_back(Config) ->
+    on(Config, fun() ->
+        Test = fun() ->
+            act(a, [{timer, expire, {in, 1000}, none}]),
+            act(b, [{timer, note, {in, 40000}, none}]),
+            call(a, {through, c, 1}),
+            await_tasks(),
+            [?assert(quorate_server:now() >= Fired) || Fired <- log(b)]
+        end,
+        Result = run(Test, #{faults => 2, without => [crash, sleep, delay], budget => infinity}),
+        ?assertMatch({ok, _}, Result, quorate_explore:format(Result))
     end).
 
 sleep_ignores_real_time(Config) ->
