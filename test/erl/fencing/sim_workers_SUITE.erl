@@ -45,7 +45,7 @@ record(Seed) ->
     Program = filename:join(Build, "plain/sim/cluster"),
     Port = open_port({spawn_executable, Program},
                      [{args, ["--seed", integer_to_list(Seed), "--record", "workers=3",
-                              "mishaps=10", "duration_ms=30000"]},
+                              "mishaps=10", "duration_ms=30000", "postgres=0"]},
                       {line, 4096}, exit_status]),
     read_terms(Port).
 

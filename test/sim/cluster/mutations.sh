@@ -46,12 +46,14 @@ store_plan() {
     # shellcheck disable=SC2086
     { "$copy/sim" --seed "$2" --shrink "$STORE_PLANS" $pins || true; } |
         sed -n "s/^# \(.*\) also fails.*/# With the mutation $1, \1 fails./; /^# /,\$p" \
-            >"test/sim/cluster/plans/$1.plan"
+            >"$copy/plan"
+    mv "$copy/plan" "test/sim/cluster/plans/$1.plan"
 }
 
 # name, a pattern for the rule that must fail, the arguments of mutate. The seeds get `pins`.
+# They have no database unless `pins` says so.
 try() {
-    local output verdict
+    local output verdict pins="postgres=0 $pins"
 
     if [ -n "${ONLY:-}" ] && [[ " $ONLY " != *" $1 "* ]]; then
         return
@@ -242,4 +244,10 @@ try leases_end_in_any_order 'different machines' command/command_leases.c \
 }
 
 struct worker *apply_next_leased' 'false; } struct worker *apply_next_leased'
+
+# --- PostgreSQL ---
+
+pins='postgres=1 db_standby=1 members=3 ids=3 holders=8 pause_ms=200 workers=0 duration_ms=10000 migrate=0'
+try short_write_ignores_the_revision "$wrong_state|expiry without a seal" \
+    store/postgres/pg_short_write.c ' AND s.revision = revisions[1]' ''
 exit "$failed"

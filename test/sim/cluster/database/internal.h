@@ -1,0 +1,118 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Private to database/ and system/libpq.c. */
+#ifndef QUORATE_TEST_SIM_CLUSTER_DATABASE_INTERNAL_H
+#define QUORATE_TEST_SIM_CLUSTER_DATABASE_INTERNAL_H
+
+#include "base/list.h"
+#include "sim/cluster/database/database.h"
+#include "store/postgres/pg_link.h"
+
+#include <postgresql/libpq-fe.h>
+#include <pthread.h>
+
+enum { PREPARED_MAX = 96 };
+
+/* The server as the members find it. Each time is the end of a fault. */
+extern struct simulated_server {
+    struct rng rng;
+    uint32_t timeline;
+    uint64_t refuses_until_ms; /* new connections */
+    uint64_t slow_until_ms;    /* `slow_percent` of the commits are late ... */
+    uint32_t slow_percent;
+    uint32_t slow_ms;                     /* ... by at most this */
+    uint64_t mute_until_ms[MEMBER_HOSTS]; /* nothing reaches the server */
+    uint64_t deaf_until_ms[MEMBER_HOSTS]; /* nothing reaches the member */
+} server;
+
+static inline uint32_t server_draw(uint32_t bound)
+{
+    return (uint32_t)rng_below(&server.rng, bound);
+}
+
+/* --- server.c ------------------------------------------------------------- */
+
+/* Serves one statement at a time, of any member. */
+struct backend {
+    PGconn *conn;
+    bool is_taken;
+    uint64_t told_ms;
+    uint32_t told_timeline;
+    char *prepared[PREPARED_MAX]; /* the texts, as the members send them */
+};
+
+struct parameters {
+    int count;
+    char *values[PG_PARAMETERS_MAX];
+    int sizes[PG_PARAMETERS_MAX];
+};
+
+struct backend *backend_take(void);
+/* Runs SQL of the simulator, which must succeed. Without a backend it takes a
+ * free one. Returns whether the first cell is true. */
+bool backend_run(const struct backend *backend, const char *format, ...)
+    PRINTF_LIKE(2, 3);
+/* Begins a member's statement. Returns NULL, or the error of its text. */
+PGresult *backend_send(struct backend *backend, const char *sql,
+                       const struct parameters *parameters);
+/* Waits in real time until the statement is done, or waits for a lock. */
+bool backend_is_blocked(const struct backend *backend);
+void backend_cancel(const struct backend *backend); /* which is blocked */
+PGresult *backend_result(const struct backend *backend);
+
+/* --- sql.c ---------------------------------------------------------------- */
+
+/* Returns the text that the real server gets, which the caller frees. */
+char *sql_rewrite(const char *sql);
+void sql_require_all_rewrites(void);
+bool sql_writes(const char *sql);
+bool sql_reads_clock(const char *sql);
+bool sql_is_unblock(const char *sql);
+uint32_t sql_lock_timeout_ms(const char *sql);
+/* Returns the first name in the schema `quorate`, as a static text. */
+const char *sql_name(const char *sql);
+
+/* --- connections.c -------------------------------------------------------- */
+
+struct connection {
+    struct host *host; /* NULL: the slot is free */
+    bool is_established;
+    uint64_t broken_ms; /* when the member learns of its end; or NEVER */
+    struct statement *statement;
+    pthread_cond_t readable;
+};
+
+struct connection *connection_new(void); /* of the current member */
+void connection_establish(struct connection *connection); /* takes time */
+void connection_free(struct connection *connection);
+size_t connection_index(const struct connection *connection);
+struct connection *connection_at(size_t index);
+void connection_wake(struct connection *connection);
+/* Its statement continues, and nobody gets the answer. */
+void connection_break(struct connection *connection, uint64_t noticed_ms);
+void connections_break_of(const struct host *host);
+/* A part of them is silent for so long, as after the loss of a host. */
+void connections_break_all(uint32_t silent_ms);
+
+/* --- statements.c --------------------------------------------------------- */
+
+void statement_send(struct connection *connection, const char *sql, int count,
+                    const char *const *values, const int *sizes);
+bool statement_is_answered(const struct statement *statement);
+PGresult *statement_take_result(struct statement *statement); /* frees it */
+void statement_abandon(struct statement *statement);
+void statements_step(void);
+/* The server stops. A commit that was under way may be kept. */
+void statements_end_all(void);
+
+/* --- standby.c, faults.c -------------------------------------------------- */
+
+void standby_switch_over(uint32_t down_ms);
+/* The standby stops following now, and is promoted after `lag_ms`. */
+void standby_fail_over(uint32_t lag_ms, uint32_t down_ms, uint32_t for_ms);
+void standby_step(void);
+
+void server_stop(uint32_t down_ms);
+/* Tells the oracle that the database has a fault for so long. */
+void server_excuse(uint32_t ms);
+
+#endif
