@@ -10,6 +10,7 @@
 -export([simulated_workers_decide_as_real_ones/1]).
 
 -define(SEEDS, 24).
+-define(SEEDS_WITH_NODES, 4).
 -define(NEVER, 16#ffffffffffffffff).
 
 %% The simulator counts its incarnations, where Erlang draws them.
@@ -21,9 +22,11 @@
 all() -> [simulated_workers_decide_as_real_ones].
 
 simulated_workers_decide_as_real_ones(_) ->
-    Seen = lists:usort(lists:append([replay(Seed) || Seed <- lists:seq(1, ?SEEDS)])),
+    Seeds = lists:seq(1, ?SEEDS + ?SEEDS_WITH_NODES),
+    Seen = lists:usort(lists:append([replay(Seed) || Seed <- Seeds])),
     ?assertEqual([], [attached, down, leave, lease_lost, members, probe, refused, renewed, tick,
-                      kill_all, left, start, stop, kill, started, take_over, nothing] -- Seen).
+                      bind, merged, kill_all, left, start, stop, kill, started, take_over,
+                      nothing] -- Seen).
 
 %% Returns the kinds of events, effects and decisions that have occurred.
 replay(Seed) ->
@@ -44,10 +47,13 @@ record(Seed) ->
     Build = filename:join(quorate_ct:top(), os:getenv("BUILD", "_build/c")),
     Program = filename:join(Build, "plain/sim/cluster"),
     Port = open_port({spawn_executable, Program},
-                     [{args, ["--seed", integer_to_list(Seed), "--record", "workers=3",
-                              "mishaps=10", "duration_ms=30000", "postgres=0"]},
+                     [{args, ["--seed", integer_to_list(Seed), "--record", "mishaps=10",
+                              "duration_ms=30000", "postgres=0" | pins(Seed)]},
                       {line, 4096}, exit_status]),
     read_terms(Port).
+
+pins(Seed) when Seed =< ?SEEDS -> ["has_nodes=0", "workers=3"];
+pins(_) -> ["is_automatic=1", "has_nodes=1", "members=3", "discovery=1"].
 
 read_terms(Port) ->
     receive
@@ -97,6 +103,10 @@ event({Kind, _}, _) when Kind =:= tick; Kind =:= leave ->
     Kind;
 event({Kind, #{member := Member}}, _) when Kind =:= down; Kind =:= member_ready ->
     {Kind, member(Member)};
+event({bind, #{cluster := Cluster}}, _) ->
+    {bind, case Cluster of ?NEVER -> undecided; _ -> Cluster end};
+event({merged, #{cluster := Source, member := Target}}, _) ->
+    {merged, Source, member(Target)};
 event({know, #{members := Members}}, _) ->
     {know, members(Members)};
 event({members, #{clock := 0} = Body}, Known) ->
@@ -121,9 +131,12 @@ effect(Logged, _) when element(1, Logged) =:= members; element(1, Logged) =:= mo
 
 state(Lease) ->
     {clock(quorate_lease:deadline(Lease)), clock(quorate_lease:until(Lease)),
-     quorate_lease:granted_after(Lease), quorate_lease:cluster(Lease),
+     quorate_lease:granted_after(Lease), cluster(quorate_lease:cluster(Lease)),
      number(quorate_lease:member(Lease)),
      [number(Member) || Member <- quorate_lease:members(Lease)]}.
+
+cluster(undecided) -> ?NEVER;
+cluster(Cluster) -> Cluster.
 
 clock(infinity) -> ?NEVER;
 clock(Time) -> Time.

@@ -63,6 +63,16 @@ static bool is_attach_pending(void)
     return false;
 }
 
+static bool is_merging(void)
+{
+    FOREACH_MEMBER_HOST (host) {
+        if (host->node != NULL && mode_is_merging(&host->node->machine)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 bool moments_is_now(enum moment moment)
 {
     const struct host *leader = members_leader();
@@ -85,6 +95,8 @@ bool moments_is_now(enum moment moment)
                find_newest()->node->is_ready;
     case MOMENT_ATTACH:
         return is_attach_pending();
+    case MOMENT_MERGE:
+        return is_merging();
     case MOMENTS:
         break;
     }
@@ -120,7 +132,8 @@ void moments_count(void)
     } counted[] = {{MOMENT_TAKEOVER, TALLY_OF_TAKEOVER_FAULTS},
                    {MOMENT_MOVE, TALLY_OF_MOVE_FAULTS},
                    {MOMENT_JOINT, TALLY_OF_JOINT_FAULTS},
-                   {MOMENT_HANDOVER, TALLY_OF_HANDOVER_FAULTS}};
+                   {MOMENT_HANDOVER, TALLY_OF_HANDOVER_FAULTS},
+                   {MOMENT_MERGE, TALLY_OF_MERGE_FAULTS}};
 
     for (size_t i = 0; i < sizeof(counted) / sizeof(counted[0]); i++) {
         if (moments_is_now(counted[i].moment)) {

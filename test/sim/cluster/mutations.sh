@@ -51,9 +51,9 @@ store_plan() {
 }
 
 # name, a pattern for the rule that must fail, the arguments of mutate. The seeds get `pins`.
-# They have no database unless `pins` says so.
+# They have no database and no nodes unless `pins` says so.
 try() {
-    local output verdict pins="postgres=0 $pins"
+    local output verdict pins="postgres=0 has_nodes=0 $pins"
 
     if [ -n "${ONLY:-}" ] && [[ " $ONLY " != *" $1 "* ]]; then
         return
@@ -250,4 +250,10 @@ struct worker *apply_next_leased' 'false; } struct worker *apply_next_leased'
 pins='postgres=1 db_standby=1 members=3 ids=3 holders=8 pause_ms=200 workers=0 duration_ms=10000 migrate=0'
 try short_write_ignores_the_revision "$wrong_state|expiry without a seal" \
     store/postgres/pg_short_write.c ' AND s.revision = revisions[1]' ''
+
+# --- Merges ---
+
+pins='is_automatic=1 has_nodes=1 inits=0 members=1 ids=3 holders=3 ephemeral=0 duration_ms=10000 outgrow=900'
+try merge_frees_a_held_lock "$overlap" command/command_lock_restores.c \
+    'is_held = bytes_equal(option.holder, lock_stand_in(true));' 'is_held = false;'
 exit "$failed"

@@ -3,6 +3,7 @@
  * leader stays. A worker that hears nothing attaches again, so the checks after
  * the faults would miss that. But its lease can expire meanwhile. */
 #include "base/numbers.h"
+#include "command/modes.h"
 #include "node/consensus/consensus.h"
 #include "node/shared/node.h"
 #include "sim/cluster/oracle/oracle.h"
@@ -33,6 +34,8 @@ static bool is_calm_for(uint64_t ms)
 static bool serves(const struct host *member)
 {
     return member->node != NULL && member->node->is_ready &&
+           reign_includes(member->node) &&
+           !mode_is_merging(&member->node->machine) &&
            !member->node->is_leaving && consensus_has_quorum(member->node) &&
            consensus_leader(member->node) != 0;
 }

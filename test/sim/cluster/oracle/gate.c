@@ -54,7 +54,7 @@ static void read_disks(void)
     const struct node *node = question.member->node;
 
     if (!has_run_since_question(question.member) || world.is_restoring ||
-        node->machine.takeover.number != 0 ||
+        !reign_includes(node) || node->machine.takeover.number != 0 ||
         question.takeovers != world.outcome->tallies[TALLY_OF_TAKEOVERS]) {
         return;
     }
@@ -62,6 +62,7 @@ static void read_disks(void)
         const char *stale;
 
         if (!has_run_since_question(host) || host->is_damaged ||
+            !reign_includes(host->node) ||
             (membership_roles(consensus_membership(node), host->member_id) &
              ROLE_VOTER) == 0) {
             continue;

@@ -27,12 +27,13 @@ static const char usage[] =
     "  --plan FILE   takes the shape and the faults from a file\n"
     "  --shrink N    shrinks the plan of a failure, in at most N runs\n"
     "  --record      prints only the decisions of the workers, as terms\n"
+    "  --decisions   prints only the decisions of the nodes about merges\n"
     "  NAME=NUMBER   pins a field of the shape, or the weight of a fault\n";
 
 struct options {
     struct batch_config batch;
     bool has_seed;
-    bool records;
+    enum shown recorded;
     uint64_t shrink_runs;
     const char *plan_file;
 };
@@ -78,6 +79,7 @@ static struct options parse_options(int argc, char **argv)
         {"plan", required_argument, NULL, 'p'},
         {"shrink", required_argument, NULL, 's'},
         {"record", no_argument, NULL, 'r'},
+        {"decisions", no_argument, NULL, 'd'},
         {NULL, 0, NULL, 0}};
     struct options options = {.batch.jobs = count_cpus()};
     int option;
@@ -110,7 +112,8 @@ static struct options parse_options(int argc, char **argv)
             options.shrink_runs = number_of(optarg, 1, INT32_MAX);
             break;
         case 'r':
-            options.records = true;
+        case 'd':
+            options.recorded = option == 'r' ? SHOW_RECORD : SHOW_DECISIONS;
             break;
         default:
             refuse(argv[optind - 1]);
@@ -137,11 +140,11 @@ static void read_plan(const char *path, struct plan *plan)
     }
 }
 
-static bool record(const struct plan *plan)
+static bool record(const struct plan *plan, enum shown shown)
 {
     struct child_result result;
 
-    children_start(plan, SHOW_RECORD);
+    children_start(plan, shown);
     children_await(&result);
     return result.outcome.rule[0] == '\0';
 }
@@ -191,8 +194,8 @@ int main(int argc, char **argv)
         batch->plan = &plan;
         plan.seed = batch->first;
     }
-    if (options.records) {
-        return record(&plan) ? 0 : 1;
+    if (options.recorded != SHOW_NOTHING) {
+        return record(&plan, options.recorded) ? 0 : 1;
     }
     if (batch->count == 0 && batch->seconds == 0) {
         return show(&plan, options.shrink_runs) ? 0 : 1;

@@ -26,8 +26,9 @@ void record_lease_begin(const struct lease *lease, const struct names *others,
 static void print_event(const struct lease_event *event)
 {
     static const char *const kinds[] = {
-        "tick", "down",       "member_ready", "attached", "renewed", "members",
-        "know", "lease_lost", "leave",        "probe",    "refused"};
+        "tick",    "down", "member_ready", "attached", "renewed",
+        "members", "know", "lease_lost",   "leave",    "probe",
+        "refused", "bind", "merged"};
 
     printf("{%s, #{member => %u, incarnation => %" PRIu64 ", lease => %" PRIu64
            ", clock => %" PRIu64 ", ttl_owner => %" PRIu64

@@ -81,7 +81,10 @@ static void written(struct counter *counter)
                                caller_got(caller, "{error,not_found}") ||
                                caller_got(caller, "{error,not_owner}") ||
                                caller_got(caller, "{error,{behind,"));
-    history_end(life->access, is_done ? ACCESS_DONE : ACCESS_UNKNOWN);
+    /* Until the restore has ended, the copy of a merge counts as the state. */
+    history_end(life->access, is_done && !(life->is_merged && life->copy != 0)
+                                  ? ACCESS_DONE
+                                  : ACCESS_UNKNOWN);
     life->is_saved = is_done;
     life->needs_load = caller_got(caller, "{error,not_owner}");
     life->base.seq = is_done ? life->seq : 0;

@@ -1,0 +1,67 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Nodes may have several clusters at a time. The oracle follows the log of the
+ * one that has the states, which *reigns*. The history, the owners and the
+ * promises of locks continue from one reign to the next. */
+#include "base/ensure.h"
+#include "cluster/descriptor.h"
+#include "node/membership/membership.h"
+#include "sim/cluster/oracle/oracle.h"
+
+#include <inttypes.h>
+
+enum { REIGNS_MAX = 256 };
+
+static uint64_t clusters[REIGNS_MAX];
+static size_t count;
+
+bool reign_includes(const struct node *node)
+{
+    return !world.shape.has_nodes ||
+           (count > 0 &&
+            membership_descriptor(node)->cluster == clusters[count - 1]);
+}
+
+bool reign_has_had(uint64_t cluster)
+{
+    return !world.shape.has_nodes || u64_is_among(cluster, clusters, count);
+}
+
+/* The first nodes have no states, so they may merge in any direction. */
+static bool has_all_nodes(uint64_t cluster)
+{
+    FOREACH_MEMBER_HOST (host) {
+        if (host->is_in_service && member_cluster(host) != cluster) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static bool has_got_states(const struct node *node, uint64_t cluster)
+{
+    const struct merge_source *source;
+
+    if (count == 0) {
+        return node->is_ready && has_all_nodes(cluster);
+    }
+    source = merge_sources_find(&node->machine.sources, clusters[count - 1]);
+    return source != NULL && source->answer == SOURCE_ADMITTED;
+}
+
+void reign_watch(const struct node *node)
+{
+    const uint64_t cluster = membership_descriptor(node)->cluster;
+
+    if (cluster == 0 || reign_has_had(cluster) ||
+        !has_got_states(node, cluster)) {
+        return;
+    }
+    trace("the cluster %016" PRIx64 " of %s has the states now", cluster,
+          world.current->name);
+    if (count > 0) {
+        tally(TALLY_OF_ADMISSIONS);
+    }
+    ensure(count < REIGNS_MAX);
+    clusters[count++] = cluster;
+    (void)oracle_end_cluster();
+}
