@@ -21,6 +21,7 @@ struct standing {
     uint64_t restored_ms;
     uint64_t states_in_database;
     uint64_t states_on_members;
+    bool is_empty; /* it has no sandbox, lock or conflict copy */
     bool awaits_members;
     bool is_merging;      /* into another cluster */
     bool is_merge_target; /* sandboxes of another cluster are arriving */

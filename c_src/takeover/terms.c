@@ -33,12 +33,14 @@ static uint64_t wanted_wait_ms(const struct settings *settings,
            extension_ms * EXTENSION_PERCENT / 100;
 }
 
+/* The row of an empty source must keep holding its target. Otherwise that would
+ * get a row too, and both would serve if the merge is abandoned. */
 enum pg_obstacle terms_find_obstacle(const struct standing *me)
 {
     if (me->states_on_members > 0 || me->log->target == STORE_MEMBERS) {
         return PG_OBSTACLE_STATES;
     }
-    if (me->is_merging || me->is_merge_target ||
+    if ((me->is_merging && !me->is_empty) || me->is_merge_target ||
         (me->is_stopped_or_restoring && !me->log->is_adopting)) {
         return PG_OBSTACLE_BUSY;
     }

@@ -102,7 +102,7 @@ try rule_ends_before_the_terms c_src/takeover/terms.c \
     's/terms->obstacle == PG_OBSTACLE_NO_RULE/true/' \
     takeover/terms_test the_log_drops_the_rule_last
 try merge_is_no_obstacle c_src/takeover/terms.c \
-    's/me->is_merging || //' \
+    's/(me->is_merging && !me->is_empty) || //' \
     takeover/terms_test merges_and_restores_are_obstacles
 try any_standby_is_taken_over c_src/takeover/successor.c \
     's/now->timeline > was->timeline/false/' \

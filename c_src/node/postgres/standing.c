@@ -33,6 +33,9 @@ struct standing standing_of(const struct node *node)
         .restored_ms = machine->backups.restored_ms,
         .states_in_database = postgres_count(node),
         .states_on_members = postgres_count_others(node),
+        .is_empty = node->is_ready &&
+                    registry_has_no_sandbox(&machine->registry) &&
+                    machine->registry.copy_count == 0,
         .awaits_members = node_awaits_members(node),
         .is_merging = mode_is_merging(machine),
         .is_merge_target = machine->sources.sandbox_count > 0,

@@ -120,11 +120,14 @@ static void set_status(struct node *node, enum postgres_status status,
     (void)snprintf(watch->why, sizeof(watch->why), "%s", why);
 }
 
+/* A new cluster that is merging leaves the first row to its target, which would
+ * otherwise have to wait for a takeover. */
 static void bind(struct node *node)
 {
     struct command command = watch_step(node, DATABASE_BIND);
 
-    if (postgres_leads(node)) {
+    if (postgres_leads(node) &&
+        !(hold_is_new(node) && mode_is_merging(&node->machine))) {
         rule_begin(node);
         command.database.key = rng_next(&node->rng) | 1;
         command.database.owner = rng_next(&node->rng) | 1;

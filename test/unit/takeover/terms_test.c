@@ -43,6 +43,16 @@ static void merges_and_restores_are_obstacles(void **state)
     }
 }
 
+static void the_merge_of_an_empty_cluster_is_no_obstacle(void **state)
+{
+    struct scene *s = scene_begin_as_leader();
+
+    (void)state;
+    s->me.is_merging = true;
+    s->me.is_empty = true;
+    assert_int_equal(recorded(s, false).obstacle, PG_OBSTACLE_NONE);
+}
+
 static void members_and_their_states_are_obstacles(void **state)
 {
     struct scene *s = scene_begin_as_leader();
@@ -108,6 +118,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(the_wait_has_room_for_the_longest_lease),
         cmocka_unit_test(merges_and_restores_are_obstacles),
+        cmocka_unit_test(the_merge_of_an_empty_cluster_is_no_obstacle),
         cmocka_unit_test(members_and_their_states_are_obstacles),
         cmocka_unit_test(the_log_gets_the_rule_first),
         cmocka_unit_test(the_log_drops_the_rule_last),
