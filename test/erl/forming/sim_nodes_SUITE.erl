@@ -14,7 +14,8 @@ all() -> [nodes_decide_on_merges_as_real_ones].
 nodes_decide_on_merges_as_real_ones(_) ->
     Common = ["is_automatic=1", "has_nodes=1", "postgres=0", "duration_ms=20000"],
     Seen = replay([1, 2], ["inits=1" | Common])
-        ++ replay([3, 4, 5, 6], ["inits=0", "members=3", "outgrow=100" | Common]),
+        ++ replay([3, 4, 5, 6], ["inits=0", "members=3", "outgrow=100" | Common])
+        ++ replay([7, 8], ["postgres=2", "members=2", "isolate_node=100", "duration_ms=15000"]),
     ?assertEqual([apart, later, merges, same, stays], lists:usort(Seen)).
 
 %% Returns the decisions that have occurred.
@@ -34,8 +35,9 @@ compare(Seed, Line) ->
 record(Seed, Pins) ->
     Build = filename:join(quorate_ct:top(), os:getenv("BUILD", "_build/c")),
     Program = filename:join(Build, "plain/sim/cluster"),
-    Port = open_port({spawn_executable, Program},
-                     [{args, ["--seed", integer_to_list(Seed), "--decisions" | Pins]},
+    Script = filename:join(quorate_ct:top(), "test/sim/cluster/with_postgres.sh"),
+    Port = open_port({spawn_executable, Script},
+                     [{args, [Program, "--seed", integer_to_list(Seed), "--decisions" | Pins]},
                       {line, 32768}, binary, exit_status]),
     lists:usort(read_lines(Port)).
 

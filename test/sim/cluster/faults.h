@@ -13,7 +13,7 @@ DATABASE_FAULT_TABLE(DECLARE)
 
 /* These draw from the seed of the current fault. */
 uint32_t faults_choose(uint32_t bound);
-/* Lets some faults outlast the timeout of a statement. */
+/* Lets some faults outlast the timeout of a statement, or `adopt_after`. */
 uint32_t faults_prolong(uint32_t ms);
 
 bool moments_is_now(enum moment moment);

@@ -3,6 +3,7 @@
 #include "base/ensure.h"
 #include "node/internal.h"
 #include "node/membership/membership.h"
+#include "node/postgres/postgres.h"
 #include "node/workers/agents.h"
 #include "sim/cluster/faults.h"
 
@@ -73,6 +74,21 @@ static bool is_merging(void)
     return false;
 }
 
+static bool is_succeeding(void)
+{
+    FOREACH_MEMBER_HOST (host) {
+        uint64_t cluster;
+
+        if (world_has_failover() && host->node != NULL &&
+            (mode_is_adopting(&host->node->machine) ||
+             postgres_failover_state(host->node, &cluster) ==
+                 FAILOVER_FENCING)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 bool moments_is_now(enum moment moment)
 {
     const struct host *leader = members_leader();
@@ -97,6 +113,8 @@ bool moments_is_now(enum moment moment)
         return is_attach_pending();
     case MOMENT_MERGE:
         return is_merging();
+    case MOMENT_SUCCESSION:
+        return is_succeeding();
     case MOMENTS:
         break;
     }
@@ -133,7 +151,8 @@ void moments_count(void)
                    {MOMENT_MOVE, TALLY_OF_MOVE_FAULTS},
                    {MOMENT_JOINT, TALLY_OF_JOINT_FAULTS},
                    {MOMENT_HANDOVER, TALLY_OF_HANDOVER_FAULTS},
-                   {MOMENT_MERGE, TALLY_OF_MERGE_FAULTS}};
+                   {MOMENT_MERGE, TALLY_OF_MERGE_FAULTS},
+                   {MOMENT_SUCCESSION, TALLY_OF_SUCCESSION_FAULTS}};
 
     for (size_t i = 0; i < sizeof(counted) / sizeof(counted[0]); i++) {
         if (moments_is_now(counted[i].moment)) {

@@ -256,4 +256,28 @@ try short_write_ignores_the_revision "$wrong_state|expiry without a seal" \
 pins='is_automatic=1 has_nodes=1 inits=0 members=1 ids=3 holders=3 ephemeral=0 duration_ms=10000 outgrow=900'
 try merge_frees_a_held_lock "$overlap" command/command_lock_restores.c \
     'is_held = bytes_equal(option.holder, lock_stand_in(true));' 'is_held = false;'
+
+# --- Takeovers through PostgreSQL ---
+
+pins='postgres=2 members=3 db_standby=2 duration_ms=10000'
+try two_clusters_are_first 'second key' node/postgres/lease_rule.c \
+    'must_be_first = rule_is_beginning(node)' 'must_be_first = false'
+
+# Few drawn plans have the faults that these need, so their seeds vary a stored plan.
+from='--plan test/sim/cluster/plans'
+pins="$from/deletion_is_answered_early.plan"
+try deletion_is_answered_early 'deleted state returns' node/postgres/answers.c \
+    'if (sandbox != NULL && !postgres_stores(sandbox) && sandbox->next == NULL) {' 'if (true) {'
+pins="$from/lease_outlasts_the_beat.plan"
+try lease_outlasts_the_beat 'two owners' takeover/lease_limit.c \
+    'return lease_limit_covers(' 'return true || lease_limit_covers('
+pins="$from/abandoned_merge_leaves_two_rows.plan"
+try abandoned_merge_leaves_two_rows 'second key' takeover/terms.c ' && !me->is_empty' '' \
+    node/postgres/watch.c '!(hold_is_new(node) && mode_is_merging(&node->machine))' true
+pins="$from/superseded_member_confirms_a_setting.plan"
+try superseded_member_confirms_a_setting 'lost setting' node/postgres/answers.c \
+    'revision <= stored && !may_have_successor(node)' 'revision <= stored'
+pins="$from/empty_cluster_is_not_fenced.plan"
+try empty_cluster_is_not_fenced 'second key|incomplete voters' takeover/successor.c \
+    'if (row->is_rival &&' 'if (false &&'
 exit "$failed"

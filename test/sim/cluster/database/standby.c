@@ -82,7 +82,7 @@ void standby_switch_over(uint32_t down_ms)
 
 void standby_fail_over(uint32_t lag_ms, uint32_t down_ms, uint32_t for_ms)
 {
-    if (standby.phase == FOLLOWING) {
+    if (standby.phase == FOLLOWING && served.key != 0) {
         copy_tables("quorate", "standby");
         standby.phase = LAGGING;
         standby.due_ms = world.now_ms + 1 + lag_ms;

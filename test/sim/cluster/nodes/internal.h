@@ -181,6 +181,7 @@ struct erlang_node {
     bool is_disk_unused;
     unsigned group;
     uint64_t hidden_until_ms;
+    uint64_t kill_ms; /* the end of its grace period; 0: it isn't retired */
 };
 
 struct erlang_node *platform_node(size_t index);

@@ -24,6 +24,9 @@ void nodes_end(void);
  * to none at first. Returns its member, or NULL if all names are in use. */
 struct host *nodes_add(unsigned group, uint32_t hidden_ms);
 void nodes_connect_all(void);
+/* These end a node with its disk: at once, or after SIGTERM and its exit. */
+void nodes_discard(struct host *member);
+void nodes_retire(struct host *member);
 
 /* A node starts its member, and a new node waits for the old member's exit. */
 bool nodes_may_start(const struct host *host);
@@ -46,5 +49,10 @@ static inline struct host *nodes_member_of(const struct host *worker)
 
 void nodes_agree_to_merge(void);
 void nodes_outgrow(const struct fault *task);
+
+#define DECLARE(name, weight) \
+    void nodes_##name(const struct fault *task, struct host *member);
+PLATFORM_TASK_TABLE(DECLARE)
+#undef DECLARE
 
 #endif

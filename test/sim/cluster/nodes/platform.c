@@ -3,7 +3,7 @@
 #include "sim/cluster/nodes/internal.h"
 #include "sim/cluster/system/system.h"
 
-enum { EXCHANGE_MS = 8 };
+enum { EXCHANGE_MS = 8, GRACE_MS = 30000 };
 
 static struct erlang_node nodes[MEMBER_HOSTS];
 static size_t next_name;
@@ -41,7 +41,7 @@ struct host *nodes_add(unsigned group, uint32_t hidden_ms)
         struct erlang_node *node = &nodes[next_name++ % MEMBER_HOSTS];
 
         if (!node->member->is_in_service && node->member->member_id == 0 &&
-            node->worker->peers == NULL) {
+            node->worker->peers == NULL && node->kill_ms == 0) {
             trace("a new node starts, with %s", node->member->name);
             node->group = group;
             node->hidden_until_ms = world.now_ms + hidden_ms;
@@ -51,6 +51,33 @@ struct host *nodes_add(unsigned group, uint32_t hidden_ms)
         }
     }
     return NULL;
+}
+
+void nodes_discard(struct host *member)
+{
+    trace("the node of %s is gone, with its disk", member->name);
+    member->is_in_service = false;
+    nodes[host_index(member)].kill_ms = 0;
+    member_crash(member, 0);
+    worker_crash(nodes_worker_of(member), 0);
+    member_wipe(member);
+    tally(TALLY_OF_DISCARDS);
+}
+
+void nodes_retire(struct host *member)
+{
+    member->is_in_service = false;
+    nodes[host_index(member)].kill_ms = world.now_ms + GRACE_MS;
+}
+
+static void step_retirement(struct erlang_node *node)
+{
+    if (world.now_ms >= node->kill_ms ||
+        (node->member->node == NULL && node->worker->peers == NULL)) {
+        nodes_discard(node->member);
+    } else {
+        worker_sigterm(node->worker, 0);
+    }
 }
 
 bool nodes_may_start(const struct host *host)
@@ -94,6 +121,9 @@ static void kill_processes(struct erlang_node *node)
 
 static void step(struct erlang_node *node)
 {
+    if (node->kill_ms != 0) {
+        step_retirement(node);
+    }
     world.current = node->worker;
     if (node->run != worker_run(node->worker)) {
         node->run = worker_run(node->worker);

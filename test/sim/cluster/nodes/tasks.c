@@ -6,7 +6,7 @@
 
 #include <inttypes.h>
 
-enum { NEWCOMERS = 3, APART_MS = 6000 };
+enum { NEWCOMERS = 3, APART_MS = 6000, PROBE_MS = 20000, ADOPTION_MS = 4000 };
 
 /* --- Two clusters --------------------------------------------------------- */
 
@@ -72,4 +72,83 @@ void nodes_outgrow(const struct fault *task)
             operator_pause("a merge");
         }
     }
+}
+
+/* --- A platform, whose nodes have no volumes ------------------------------ */
+
+/* A new node often finds the others late. */
+static struct host *add_node(const struct fault *task)
+{
+    struct host *added;
+
+    while ((added = nodes_add(0, task->seed % 4 == 0 ? task->ms * 4 : 0)) ==
+           NULL) {
+        operator_pause("a free name");
+    }
+    return added;
+}
+
+void nodes_lose_node(const struct fault *task, struct host *member)
+{
+    if (member->is_in_service) {
+        nodes_discard(member);
+        world_pass((uint64_t)task->ms * (task->seed % 8));
+        (void)add_node(task);
+    }
+}
+
+/* Some platforms wait for the probe, and others only for a port. */
+void nodes_deploy(const struct fault *task, struct host *member)
+{
+    const uint64_t until_ms =
+        world.now_ms + (task->seed % 2 == 0 ? PROBE_MS : task->ms);
+    const struct host *added;
+
+    if (!member->is_in_service) {
+        return;
+    }
+    added = add_node(task);
+    while (world.now_ms < until_ms &&
+           (added->node == NULL || !added->node->is_ready ||
+            !reign_includes(added->node))) {
+        operator_pause("a new node");
+    }
+    nodes_retire(member);
+}
+
+/* Usually it waits, or the next task would end the new nodes before they serve.
+ */
+static void replace_all(const struct fault *task,
+                        void (*end)(struct host *member))
+{
+    size_t count = 0;
+    uint64_t until_ms;
+
+    FOREACH_MEMBER_HOST (host) {
+        if (host->is_in_service) {
+            end(host);
+            count++;
+        }
+    }
+    world_pass((uint64_t)task->ms * (task->seed % 4));
+    while (count-- > 0) {
+        (void)add_node(task);
+    }
+    until_ms = world.now_ms + world.shape.adopt_after_ms + ADOPTION_MS;
+    while (members_leader() == NULL && world.now_ms < until_ms &&
+           task->seed % 5 != 0) {
+        operator_pause("a takeover");
+    }
+}
+
+void nodes_lose_all(const struct fault *task, struct host *member)
+{
+    (void)member;
+    replace_all(task, nodes_discard);
+}
+
+void nodes_recreate(const struct fault *task, struct host *member)
+{
+    (void)member;
+    replace_all(task, nodes_retire);
 }

@@ -5,6 +5,7 @@
 #include "base/ensure.h"
 #include "cluster/descriptor.h"
 #include "node/membership/membership.h"
+#include "node/postgres/postgres.h"
 #include "sim/cluster/oracle/oracle.h"
 
 #include <inttypes.h>
@@ -13,6 +14,7 @@ enum { REIGNS_MAX = 256 };
 
 static uint64_t clusters[REIGNS_MAX];
 static size_t count;
+static uint64_t key; /* of their rows */
 
 bool reign_includes(const struct node *node)
 {
@@ -37,10 +39,36 @@ static bool has_all_nodes(uint64_t cluster)
     return true;
 }
 
+static bool serves(const struct node *node)
+{
+    return postgres_is_available(node) && node->machine.database.beat > 0 &&
+           !mode_is_merging(&node->machine);
+}
+
+/* A takeover, or an adoption, raises the epochs above all earlier ones. */
+static bool has_succeeded(const struct node *node)
+{
+    const struct command_machine *machine = &node->machine;
+
+    if (count == 0) {
+        return serves(node);
+    }
+    if (machine->database.key != key && serves(node)) {
+        world_fail("second key", "%s starts a cluster beside the states",
+                   world.current->name);
+    }
+    return machine->database.key == key &&
+           command_epoch(machine, machine->applied_index) >
+               oracle_applied_epoch();
+}
+
 static bool has_got_states(const struct node *node, uint64_t cluster)
 {
     const struct merge_source *source;
 
+    if (world_has_failover()) {
+        return has_succeeded(node);
+    }
     if (count == 0) {
         return node->is_ready && has_all_nodes(cluster);
     }
@@ -59,9 +87,11 @@ void reign_watch(const struct node *node)
     trace("the cluster %016" PRIx64 " of %s has the states now", cluster,
           world.current->name);
     if (count > 0) {
-        tally(TALLY_OF_ADMISSIONS);
+        tally(world_has_failover() ? TALLY_OF_SUCCESSIONS
+                                   : TALLY_OF_ADMISSIONS);
     }
     ensure(count < REIGNS_MAX);
     clusters[count++] = cluster;
+    key = node->machine.database.key;
     (void)oracle_end_cluster();
 }
