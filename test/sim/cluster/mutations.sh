@@ -256,6 +256,7 @@ try short_write_ignores_the_revision "$wrong_state|expiry without a seal" \
 pins='is_automatic=1 has_nodes=1 inits=0 members=1 ids=3 holders=3 ephemeral=0 duration_ms=10000 outgrow=900'
 try merge_frees_a_held_lock "$overlap" command/command_lock_restores.c \
     'is_held = bytes_equal(option.holder, lock_stand_in(true));' 'is_held = false;'
+try source_wins_a_merge 'lost write' command/command_lock_restores.c COPY_RESOLVE COPY_TAKE
 
 # --- Takeovers through PostgreSQL ---
 

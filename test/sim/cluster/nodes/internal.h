@@ -119,12 +119,15 @@ struct merge {
     enum merge_result result;
 };
 
+/* The ids of the history, and then the twin (oracle/twins.c). */
+enum { MERGED_MAX = IDS_MAX + 1 };
+
 /* The sandboxes and locks of the source. */
 struct listing {
     size_t count;
-    bool exists[IDS_MAX];
-    bool is_staying[IDS_MAX];
-    struct bytes workers[IDS_MAX];
+    bool exists[MERGED_MAX];
+    bool is_staying[MERGED_MAX];
+    struct bytes workers[MERGED_MAX];
 };
 
 /* What the target has of each id; `record` is empty if it has nothing. */

@@ -181,9 +181,9 @@ static enum merge_result attempt_empty(const struct merge *merge)
 
 /* --- A source with sandboxes ---------------------------------------------- */
 
-static bool has_all(const bool ids[IDS_MAX], const struct copied *copied)
+static bool has_all(const bool ids[MERGED_MAX], const struct copied *copied)
 {
-    for (size_t id = 0; id < id_count(); id++) {
+    for (size_t id = 0; id <= id_count(); id++) {
         if (copied[id].record.size > 0 && !ids[id]) {
             return false;
         }
@@ -213,7 +213,7 @@ static enum transfer_result stop(const struct merge *merge,
     if (!has_all(stopped.exists, copied)) {
         return remain(merge, attempt, REMOVED_LATE);
     }
-    for (size_t id = 0; id < id_count(); id++) {
+    for (size_t id = 0; id <= id_count(); id++) {
         if (stopped.exists[id] &&
             !transfer_rest(merge, attempt, id, suspended, &copied[id])) {
             return FAILED;
@@ -224,9 +224,10 @@ static enum transfer_result stop(const struct merge *merge,
 
 /* Of the ids to copy ahead, those that have lasted remain. */
 static enum transfer_result transfer(const struct merge *merge,
-                                     struct bytes attempt, bool ahead[IDS_MAX])
+                                     struct bytes attempt,
+                                     bool ahead[MERGED_MAX])
 {
-    struct copied copied[IDS_MAX] = {};
+    struct copied copied[MERGED_MAX] = {};
     struct listing listing;
 
     if (!call_settled(merge->target, "cluster_merger:receive_guest",
@@ -234,7 +235,7 @@ static enum transfer_result transfer(const struct merge *merge,
         !transfer_list(merge, &listing)) {
         return FAILED;
     }
-    for (size_t id = 0; id < id_count(); id++) {
+    for (size_t id = 0; id <= id_count(); id++) {
         if (ahead[id] && listing.is_staying[id] &&
             !transfer_ahead(merge, attempt, id, &listing, &copied[id])) {
             return FAILED;
@@ -243,7 +244,7 @@ static enum transfer_result transfer(const struct merge *merge,
     if (!suspend(merge, attempt) || !transfer_list(merge, &listing)) {
         return FAILED;
     }
-    for (size_t id = 0; id < id_count(); id++) {
+    for (size_t id = 0; id <= id_count(); id++) {
         ahead[id] = copied[id].record.size > 0 && listing.is_staying[id];
     }
     return has_all(listing.is_staying, copied)
@@ -255,11 +256,11 @@ static enum merge_result attempt_all(const struct merge *merge)
 {
     uint64_t number = last_attempt(merge);
     enum transfer_result result = REMOVED;
-    bool ahead[IDS_MAX];
+    bool ahead[MERGED_MAX];
     struct bytes attempt;
 
     for (size_t i = 0; result == REMOVED || result == REMOVED_LATE; i++) {
-        for (size_t id = 0; id < IDS_MAX; id++) {
+        for (size_t id = 0; id < MERGED_MAX; id++) {
             ahead[id] = i == 0 ||
                         (ahead[id] && i < AHEAD_MAX && result != REMOVED_LATE);
         }

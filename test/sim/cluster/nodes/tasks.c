@@ -25,30 +25,36 @@ static bool has_room_for_newcomers(void)
     return used + NEWCOMERS <= MEMBER_HOSTS;
 }
 
+/* Returns the leader of another cluster that has had several voters, or NULL.
+ */
+static struct host *find_grown_stranger(void)
+{
+    FOREACH_MEMBER_HOST (host) {
+        if (member_cluster(host) != 0 && !reign_has_had(member_cluster(host)) &&
+            consensus_is_leader(host->node) &&
+            host->node->machine.outgoing.has_grown) {
+            return host;
+        }
+    }
+    return NULL;
+}
+
 /* docs/operations/merging.md: "Two clusters by mistake". */
 void nodes_agree_to_merge(void)
 {
     struct host *leader = members_settled_leader();
+    const struct host *target = find_grown_stranger();
     char text[TEXT_MAX];
 
-    if (leader == NULL || !leader->node->machine.outgoing.has_grown ||
+    if (leader == NULL || target == NULL ||
+        leader->node->machine.outgoing.agreed == member_cluster(target) ||
+        !leader->node->machine.outgoing.has_grown ||
         mode_is_merging(&leader->node->machine)) {
         return;
     }
-    FOREACH_MEMBER_HOST (host) {
-        const uint64_t other = member_cluster(host);
-
-        if (other != 0 && !reign_has_had(other) &&
-            consensus_is_leader(host->node) &&
-            host->node->machine.outgoing.has_grown) {
-            if (other != leader->node->machine.outgoing.agreed) {
-                (void)snprintf(text, sizeof(text), "[\"%016" PRIx64 "\"]",
-                               other);
-                (void)operator_ask(leader, "cluster_merger:agree", text);
-            }
-            return;
-        }
-    }
+    (void)snprintf(text, sizeof(text), "[\"%016" PRIx64 "\"]",
+                   member_cluster(target));
+    (void)operator_ask(leader, "cluster_merger:agree", text);
 }
 
 /* New nodes form a cluster before they find the one with the states. That one
@@ -64,6 +70,9 @@ void nodes_outgrow(const struct fault *task)
         newcomers[i] = nodes_add(1, 0);
     }
     world_pass(APART_MS + task->ms);
+    if (members_settled_leader() != NULL && find_grown_stranger() != NULL) {
+        twins_begin(members_settled_leader(), find_grown_stranger());
+    }
     nodes_connect_all();
     for (size_t i = 0; i < NEWCOMERS; i++) {
         while (newcomers[i]->node == NULL ||
@@ -72,6 +81,7 @@ void nodes_outgrow(const struct fault *task)
             operator_pause("a merge");
         }
     }
+    twins_end();
 }
 
 /* --- A platform, whose nodes have no volumes ------------------------------ */

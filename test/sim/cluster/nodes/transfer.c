@@ -13,6 +13,11 @@ enum { AT_RECORD = 1, AT_EPOCH, AT_STORED, AT_VERSION };
 
 /* --- Listings ------------------------------------------------------------- */
 
+static const char *name_of(size_t id)
+{
+    return id < id_count() ? id_name(id) : TWIN_ID;
+}
+
 static bool add_rows(const struct merge *merge, const char *function,
                      struct listing *listing)
 {
@@ -25,9 +30,9 @@ static bool add_rows(const struct merge *merge, const char *function,
     TERM_FOREACH (row, rows) {
         size_t id = 0;
 
-        while (!bytes_is(term_get_binary(row, "id"), id_name(id))) {
+        while (!bytes_is(term_get_binary(row, "id"), name_of(id))) {
             id++;
-            ensure(id < id_count());
+            ensure(id <= id_count());
         }
         listing->count++;
         listing->exists[id] = true;
@@ -84,7 +89,7 @@ bool transfer_ahead(const struct merge *merge, struct bytes attempt, size_t id,
     struct bytes taken;
 
     if (!call_once(merge->own, "cluster_merger:peek",
-                   make_term("[\"%s\"]", id_name(id)), CALL_MS, &taken)) {
+                   make_term("[\"%s\"]", name_of(id)), CALL_MS, &taken)) {
         return !call_got("no answer") && !call_got("{error,timeout}") &&
                !call_got("{error,state_lost}");
     }
@@ -99,7 +104,7 @@ bool transfer_ahead(const struct merge *merge, struct bytes attempt, size_t id,
 bool transfer_rest(const struct merge *merge, struct bytes attempt, size_t id,
                    const struct listing *listing, const struct copied *copied)
 {
-    const struct bytes name = make_term("\"%s\"", id_name(id));
+    const struct bytes name = make_term("\"%s\"", name_of(id));
     struct bytes taken = bytes_of(NULL, 0);
     bool is_unchanged;
 
