@@ -35,8 +35,8 @@ a_server_is_read_and_its_job_retried(Config) ->
     end),
     ok = shows(Config, Member),
     ?assertMatch({_, _}, binary:match(cli(Config, Member, ["jobs", "list"]), <<"ct_outbox">>)),
-    ?assertMatch(#{<<"changed">> := 1},
-                 ct_json:decode(cli(Config, Member, ["jobs", "retry", "ct_outbox", "--yes", "-o", "json"]))).
+    Retried = cli(Config, Member, ["jobs", "retry", "ct_outbox", "--yes", "-o", "json"]),
+    ?assertMatch(#{<<"changed">> := 1}, ct_json:decode(Retried)).
 
 a_plain_state_of_any_size(Config) ->
     {_, Node} = start(Config, "plain"),

@@ -102,7 +102,8 @@ bookmarks_of_other_tapes(_) ->
     %% A view that a read has overtaken looks like that of a reverted tape.
     Ahead = bookmark(quorate_tape:new([a, b, c, d])),
     ?assertEqual({gap, {error, reset}, Tape},
-                 {since(last(Tape, 3), Ahead), read(Tape, #{'after' => Ahead}), trim(Tape, Ahead)}).
+                 {since(last(Tape, 3), Ahead), read(Tape, #{'after' => Ahead}),
+                  trim(Tape, Ahead)}).
 
 %% Also when a block fills up, and while the tape is trimmed at its other end.
 a_patch_has_only_the_change(_) ->

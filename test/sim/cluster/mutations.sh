@@ -46,12 +46,14 @@ store_plan() {
     # shellcheck disable=SC2086
     { "$copy/sim" --seed "$2" --shrink "$STORE_PLANS" $pins || true; } |
         sed -n "s/^# \(.*\) also fails.*/# With the mutation $1, \1 fails./; /^# /,\$p" \
-            >"test/sim/cluster/plans/$1.plan"
+            >"$copy/plan"
+    mv "$copy/plan" "test/sim/cluster/plans/$1.plan"
 }
 
 # name, a pattern for the rule that must fail, the arguments of mutate. The seeds get `pins`.
+# They have no database and no nodes unless `pins` says so.
 try() {
-    local output verdict
+    local output verdict pins="postgres=0 has_nodes=0 $pins"
 
     if [ -n "${ONLY:-}" ] && [[ " $ONLY " != *" $1 "* ]]; then
         return
@@ -242,4 +244,41 @@ try leases_end_in_any_order 'different machines' command/command_leases.c \
 }
 
 struct worker *apply_next_leased' 'false; } struct worker *apply_next_leased'
+
+# --- PostgreSQL ---
+
+pins='postgres=1 db_standby=1 members=3 ids=3 holders=8 pause_ms=200 workers=0 duration_ms=10000 migrate=0'
+try short_write_ignores_the_revision "$wrong_state|expiry without a seal" \
+    store/postgres/pg_short_write.c ' AND s.revision = revisions[1]' ''
+
+# --- Merges ---
+
+pins='is_automatic=1 has_nodes=1 inits=0 members=1 ids=3 holders=3 ephemeral=0 duration_ms=10000 outgrow=900'
+try merge_frees_a_held_lock "$overlap" command/command_lock_restores.c \
+    'is_held = bytes_equal(option.holder, lock_stand_in(true));' 'is_held = false;'
+try source_wins_a_merge 'lost write' command/command_lock_restores.c COPY_RESOLVE COPY_TAKE
+
+# --- Takeovers through PostgreSQL ---
+
+pins='postgres=2 members=3 db_standby=2 duration_ms=10000'
+try two_clusters_are_first 'second key' node/postgres/lease_rule.c \
+    'must_be_first = rule_is_beginning(node)' 'must_be_first = false'
+
+# Few drawn plans have the faults that these need, so their seeds vary a stored plan.
+from='--plan test/sim/cluster/plans'
+pins="$from/deletion_is_answered_early.plan"
+try deletion_is_answered_early 'deleted state returns' node/postgres/answers.c \
+    'if (sandbox != NULL && !postgres_stores(sandbox) && sandbox->next == NULL) {' 'if (true) {'
+pins="$from/lease_outlasts_the_beat.plan"
+try lease_outlasts_the_beat 'two owners' takeover/lease_limit.c \
+    'return lease_limit_covers(' 'return true || lease_limit_covers('
+pins="$from/abandoned_merge_leaves_two_rows.plan"
+try abandoned_merge_leaves_two_rows 'second key' takeover/terms.c ' && !me->is_empty' '' \
+    node/postgres/watch.c '!(hold_is_new(node) && mode_is_merging(&node->machine))' true
+pins="$from/superseded_member_confirms_a_setting.plan"
+try superseded_member_confirms_a_setting 'lost setting' node/postgres/answers.c \
+    'revision <= stored && !may_have_successor(node)' 'revision <= stored'
+pins="$from/empty_cluster_is_not_fenced.plan"
+try empty_cluster_is_not_fenced 'second key|incomplete voters' takeover/successor.c \
+    'if (row->is_rival &&' 'if (false &&'
 exit "$failed"
