@@ -92,6 +92,7 @@ defmodule Quorate.Tape do
   defdelegate since(excerpt, bookmark), to: :quorate_tape
 
   defimpl Inspect do
+    @moduledoc false
     def inspect(tape, _options), do: "#Quorate.Tape<count: #{tape.count}, bytes: #{tape.bytes}>"
   end
 end

@@ -8,6 +8,7 @@ defmodule Quorate.Tape.Excerpt do
   defstruct first: 1, start: {0, 0}, elements: [], sums: <<>>
 
   defimpl Enumerable do
+    @moduledoc false
     def count(excerpt), do: {:ok, Quorate.Tape.count(excerpt)}
     def member?(excerpt, element), do: {:ok, :lists.member(element, excerpt.elements)}
     def slice(_excerpt), do: {:error, __MODULE__}
@@ -15,6 +16,7 @@ defmodule Quorate.Tape.Excerpt do
   end
 
   defimpl Inspect do
+    @moduledoc false
     def inspect(%{elements: elements}, options) do
       list = Inspect.Algebra.to_doc(elements, options)
       Inspect.Algebra.concat(["#Quorate.Tape.Excerpt<", list, ">"])
