@@ -62,9 +62,11 @@ has_answered(Task, Until) ->
 probe(Node, true, Ms) ->
     Tag = make_ref(),
     Question = {'$gen_call', {self(), Tag}, {is_auth, node()}},
-    case erlang:send({net_kernel, Node}, Question, [noconnect]) of
-        ok -> receive {Tag, _} -> ok after Ms -> timeout end;
-        noconnect -> probe(Node, false, Ms)
+    Sent = quorate_remote:send({net_kernel, Node}, Question, noconnect),
+    case {Sent, lists:member(Node, nodes(connected))} of
+        {ok, _} -> receive {Tag, _} -> ok after Ms -> timeout end;
+        {unsent, true} -> stalled;
+        {unsent, false} -> probe(Node, false, Ms)
     end;
 probe(Node, false, Ms) ->
     [Name, Host] = string:split(atom_to_list(Node), "@"),

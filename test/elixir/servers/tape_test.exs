@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 defmodule Quorate.TapeTest do
   # A chat whose list becomes a tape, with all that a growing server uses.
-  use Quorate.Case, async: true
+  use Quorate.Case, async: false
   import ExUnit.CaptureIO
   alias Quorate.{Server, Tape}
 
