@@ -150,8 +150,9 @@ size_t registry_count_restore_copies(const struct registry *registry)
     LIST_FOREACH (link, &registry->copies) {
         const struct copy *copy = LIST_ENTRY(link, struct copy, link);
 
-        count +=
-            copy->kind == COPY_OF_DUPLICATE && term_has(copy->about, "backup");
+        count += term_has(copy->about, "revert") ||
+                 (copy->kind == COPY_OF_DUPLICATE &&
+                  term_has(copy->about, "backup"));
     }
     return count;
 }

@@ -95,8 +95,9 @@ struct copy *registry_copy_in_the_way(const struct registry *registry,
                                       struct bytes id, uint64_t size,
                                       bool *ret_is_full);
 
-/* Counts the copies of states that the restore of a sandbox has replaced. They
- * need no decision. */
+/* Counts the copies that need no decision: of states that the restore of a
+ * sandbox has replaced, and those of reverts, which stay for a while if the
+ * revert fails. */
 size_t registry_count_restore_copies(const struct registry *registry);
 
 /* Adds a copy, whose state doesn't move, in the order of the numbers. Id, about

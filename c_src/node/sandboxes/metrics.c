@@ -54,7 +54,7 @@ const struct metric sandboxes_metrics[] = {
      "States of sandboxes that ran twice, kept until someone decides.",
      .read = read_copies, .status = "conflict_copies"},
     {"quorate_conflict_copies_of_restores", METRIC_GAUGE, METRIC_COUNT,
-     "Conflict copies that only allow undoing the restore of a sandbox.",
+     "Conflict copies of restores and reverts, which need no decision.",
      .read = read_restore_copies},
     {"quorate_names", METRIC_GAUGE, METRIC_COUNT, "Registered names.",
      .read = read_names, .status = "names"},

@@ -100,6 +100,26 @@ static void copies_are_found_without_a_search(void **state)
     }
 }
 
+static void the_copy_of_a_revert_needs_no_decision(void **state)
+{
+    static const char about[] = "t\0\0\0\1w\6revertj"; /* #{revert => []} */
+    struct registry *registry = *state;
+    const struct sandbox *sandbox = given_sandbox(registry, 1);
+    struct copy values = {.number = 1,
+                          .id = sandbox->id,
+                          .how = COPY_TAKE,
+                          .replica_count = 1,
+                          .replicas = {9}};
+    struct copy *copy = NULL;
+
+    assert_ok(registry_add_copy(registry, &values, &copy));
+    assert_int_equal(registry_count_restore_copies(registry), 0);
+    values.number = 2;
+    values.about = bytes_of(about, sizeof(about) - 1);
+    assert_ok(registry_add_copy(registry, &values, &copy));
+    assert_int_equal(registry_count_restore_copies(registry), 1);
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
 int main(void)
@@ -108,6 +128,7 @@ int main(void)
         TEST(a_sandbox_restarts_with_the_copy_that_was_named_last),
         TEST(a_copy_without_memory_leaves_nothing_behind),
         TEST(copies_are_found_without_a_search),
+        TEST(the_copy_of_a_revert_needs_no_decision),
     };
 
     return cmocka_run_group_tests_name("registry/conflict_copies", tests, NULL,
