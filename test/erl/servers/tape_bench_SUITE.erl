@@ -20,7 +20,7 @@ init_per_suite(Config) ->
     ok = ct_nodes:connect(Nodes),
     true = ct_nodes:await_one(Nodes),
     OsPids = lists:flatmap(fun(#{os_pid := OsPid}) -> with_descendants(OsPid) end, Nodes),
-    [{context, Context}, {node, hd(Nodes)}, {os_pids, OsPids} | Config].
+    [{context, Context}, {node, hd(Nodes)}, {nodes, Nodes}, {os_pids, OsPids} | Config].
 
 end_per_suite(Config) -> ct_cluster:stop(Config).
 
@@ -65,7 +65,12 @@ row(Name, Operation, Small, Large, Config) ->
            [Name, SmallCpu, LargeCpu, LargeCpu / max(1, SmallCpu), SmallTime, LargeTime,
             LargeTime / SmallTime]).
 
-measure(Operation, Keys, Config) ->
+%% The caller is on the node of the first key, so that placement doesn't favor one size.
+measure(Operation, Keys, Given) ->
+    {ok, #{worker := Owner}} =
+        quorate_ct:call(?config(node, Given), quorate, sandbox, [ct_tape:id(hd(Keys))]),
+    Config = [{node, Node} || #{node := Name} = Node <- ?config(nodes, Given), Name =:= Owner]
+        ++ Given,
     Cpu = fun() -> ct_os:cpu_ms(?config(os_pids, Config)) end,
     Before = Cpu(),
     {Us, ok} = timer:tc(fun() -> on(Config, fun() -> lists:foreach(Operation, Keys) end) end),
