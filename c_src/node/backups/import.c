@@ -6,7 +6,6 @@
 #include "api/results.h"
 #include "base/err.h"
 #include "command/backup_record.h"
-#include "etf/keys.h"
 #include "etf/reader.h"
 #include "etf/writer.h"
 #include "node/backups/internal.h"
@@ -19,14 +18,8 @@
 /* Members pass the terms of a record on to other nodes. */
 static bool is_term(struct node *node, struct bytes raw, bool may_be_empty)
 {
-    const struct etf_limits limits = etf_limits_default(raw.size);
-    size_t size = 0;
-
-    if (raw.size == 0) {
-        return may_be_empty;
-    }
-    return etf_validate(raw, &limits, &size) == 0 && size == raw.size &&
-           etf_keys_differ(raw, rng_next(&node->rng)) == 0;
+    return raw.size == 0 ? may_be_empty
+                         : backup_is_term(raw, rng_next(&node->rng));
 }
 
 bool import_decode(struct node *node, struct bytes bytes, bool is_brief,
