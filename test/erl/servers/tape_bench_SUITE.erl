@@ -19,12 +19,11 @@ init_per_suite(Config) ->
     Nodes = [ct_nodes:start(Context, Name) || Name <- ["a", "b", "c"]],
     ok = ct_nodes:connect(Nodes),
     true = ct_nodes:await_one(Nodes),
-    OsPids = lists:flatmap(fun(#{os_pid := OsPid}) -> with_descendants(OsPid) end, Nodes),
+    OfNodes = [OsPid || #{os_pid := OsPid} <- Nodes],
+    OsPids = OfNodes ++ ct_os:descendants(OfNodes),
     [{context, Context}, {node, hd(Nodes)}, {nodes, Nodes}, {os_pids, OsPids} | Config].
 
 end_per_suite(Config) -> ct_cluster:stop(Config).
-
-with_descendants(OsPid) -> [OsPid | lists:flatmap(fun with_descendants/1, ct_os:children(OsPid))].
 
 number(Name, Default) -> list_to_integer(os:getenv(Name, integer_to_list(Default))).
 
