@@ -23,7 +23,7 @@ export const icon = (name) =>
 export const mark = (tone) => h('span.mark', {class: tone, role: 'img', 'aria-label': tone}, icon(tone));
 
 export const pill = (tone, text) => h('span.pill', {class: tone}, text);
-// Without a majority the registry can't change, although leases expire and the other side goes on.
+// Without a majority the status may be outdated: leases expire, and the other members may continue.
 export const statusPill = (isSure, tone, status) =>
   (isSure ? pill(tone, words(status)) : pill('idle', `Last seen ${status.replace(/_/g, ' ')}`));
 export const muted = (...children) => h('span.muted', ...children);
