@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc The frames that an isolated virtual machine sends to its worker. Pure.
+%% @doc The frames that an isolated virtual machine sends to its worker.
 %%
 %% ```
 %%   <<Kind, Number:32, Size:32, Head:Size/binary, Tail/binary>>
@@ -11,7 +11,7 @@
 %% decoded here.
 -module(quorate_frame).
 
--export([reply/3, exit/2, message/3, timers/1, decode/1, is_option/1]).
+-export([reply/3, exit/2, message/3, timers/1, decode/2, is_option/1]).
 
 -export_type([frame/0, message/0, timer/0, outbox_request/0]).
 
@@ -107,14 +107,15 @@ timers(Changes) ->
         false -> {error, {limit, timers}}
     end.
 
-%% @doc Never raises. `error': no runtime of this release sends that.
--spec decode(binary()) -> frame() | error.
-decode(<<?REPLY, Number:32, Size:32, Head:Size/binary, Tail/binary>>) ->
-    {reply, Number, head(Head), Tail};
-decode(<<?EXIT, Number:32, Size:32, Head:Size/binary, Tail/binary>>) ->
-    {exit, Number, head(Head), Tail};
-decode(<<?MESSAGE, Number:32, Size:32, Head:Size/binary, Tail/binary>>) ->
-    case head(Head) of
+%% @doc Never raises. `error': no runtime of this release sends that. A reply or an exit may have
+%% the atoms of these modules, and a message those of any module of Quorate.
+-spec decode(binary(), [module()]) -> frame() | error.
+decode(<<?REPLY, Number:32, Size:32, Head:Size/binary, Tail/binary>>, Modules) ->
+    {reply, Number, head(Head, Modules), Tail};
+decode(<<?EXIT, Number:32, Size:32, Head:Size/binary, Tail/binary>>, Modules) ->
+    {exit, Number, head(Head, Modules), Tail};
+decode(<<?MESSAGE, Number:32, Size:32, Head:Size/binary, Tail/binary>>, _) ->
+    case head(Head, [?MODULE]) of
         {ok, Message} ->
             case is_message(Message, byte_size(Tail)) of
                 true -> {message, Number, Message, Tail};
@@ -123,7 +124,7 @@ decode(<<?MESSAGE, Number:32, Size:32, Head:Size/binary, Tail/binary>>) ->
         {error, _} ->
             error
     end;
-decode(_) ->
+decode(_, _) ->
     error.
 
 %% @doc Returns whether a write may have this option.
@@ -146,8 +147,8 @@ frame(Kind, Number, Term, Tail) ->
         false -> [<<Kind, Number:32, 0:32>>, Tail]
     end.
 
-head(<<>>) -> {error, too_large};
-head(Bytes) -> quorate_untrusted:decode(Bytes).
+head(<<>>, _) -> {error, too_large};
+head(Bytes, Modules) -> quorate_untrusted:decode(Bytes, Modules).
 
 is_message(publish, _) -> true;
 is_message(Word, _) when is_atom(Word) ->
@@ -176,9 +177,7 @@ is_message({tree, Event}, _) ->
     lists:member(Event, [crashed, call_failed, root_exited, changed, blocked, message_set_aside]);
 is_message({firing, Key}, _) -> is_binary(Key);
 is_message({failed, Kind}, _) -> lists:member(Kind, [failed_calls, failed_checkpoints, no_code]);
-%% Names the keys, so that their atoms exist before such a frame is decoded.
-is_message({exception, #{callback := _, kind := _, frames := _, message := _} = Summary}, _) ->
-    quorate_exception:is_summary(Summary);
+is_message({exception, Summary}, _) -> quorate_exception:is_summary(Summary);
 is_message({outcomes, {Kind, <<Function/binary>>, Outcome, Count}}, _)
   when byte_size(Function) =< ?FUNCTION_MAX ->
     lists:member(Kind, [job, cast, task, message]) andalso is_integer(Count) andalso Count > 0

@@ -6,7 +6,8 @@
 %% machine for a valid term, depending on where it yields (compare erlang/otp#11404).
 -module(quorate_untrusted).
 
--export([mark/1, encode/1, key/1, trust/1, open/1, decode/1, size_max/0, text/2, learn_atoms/1]).
+-export([mark/1, encode/1, key/1, trust/1, open/1, decode/1, decode/2, size_max/0, text/2]).
+-export([learn_atoms/1]).
 -export([exit_reason/1, server_reply/1, tree_result/1]).
 
 -export_type([marked/0, why/0]).
@@ -55,6 +56,14 @@ open(Term) ->
 decode(Bytes) when byte_size(Bytes) > ?SIZE_MAX -> {error, too_large};
 decode(Bytes) -> read(Bytes).
 
+%% @doc As {@link decode/1}, for a term that may have the atoms of these modules.
+-spec decode(binary(), [module()]) -> {ok, term()} | {error, why()}.
+decode(Bytes, Modules) ->
+    case decode(Bytes) of
+        {error, {unknown_atom, _}} -> ok = learn_atoms(Modules), decode(Bytes);
+        Result -> Result
+    end.
+
 -spec size_max() -> pos_integer().
 size_max() -> ?SIZE_MAX.
 
@@ -65,15 +74,14 @@ text(Bytes, Max) -> printable(binary_part(Bytes, 0, min(Max, byte_size(Bytes))),
 
 %% @doc Creates the atoms of the modules in the directories of these modules, once, if this node's
 %% code path has them. A node that loads code on demand doesn't know them otherwise, since these
-%% modules only run inside. Returns whether there was anything to learn.
--spec learn_atoms([module()]) -> boolean().
+%% modules only run inside.
+-spec learn_atoms([module()]) -> ok.
 learn_atoms(Modules) ->
     Dirs = [filename:dirname(File) || Module <- Modules, [_ | _] = File <- [code:which(Module)]],
     New = [Dir || Dir <- Dirs, not persistent_term:get({?MODULE, Dir}, false)],
     _ = [read_atoms(filename:join(Dir, File))
          || Dir <- New, File <- filelib:wildcard("*.beam", Dir)],
-    _ = [persistent_term:put({?MODULE, Dir}, true) || Dir <- New],
-    New =/= [].
+    lists:foreach(fun(Dir) -> persistent_term:put({?MODULE, Dir}, true) end, New).
 
 %% @doc Returns a reason that is safe to format, and that members don't take for a worker's fault.
 %% Formatting runs the module of an exception struct, and the function in a stack's `error_info'.

@@ -203,7 +203,7 @@ loop(#proxy{port = Port, channel = Channel, mode = Mode} = Proxy) ->
 
 handle({tcp, Channel, Frame}, #proxy{channel = Channel} = Proxy) ->
     _ = byte_size(Frame) < ?COLLECT_SIZE orelse erlang:garbage_collect(),
-    frame(quorate_frame:decode(Frame), Frame, Proxy);
+    frame(quorate_frame:decode(Frame, modules(Proxy)), Frame, Proxy);
 handle({'$gen_call', {Caller, _} = From, Request}, #proxy{calls = Before} = Proxy)
   when is_pid(Caller) ->
     ok = quorate_server_use:used(),
@@ -339,7 +339,7 @@ frame({reply, Number, Decoded, Simpler}, Frame, #proxy{calls = Before} = Proxy) 
         {{_, Tag}, _} when ?IS_OWN(Tag) ->
             broken(<<"unexpected frame">>, Proxy);
         {From, Calls} ->
-            ok = answer(From, case term(Decoded, Simpler, Frame, Proxy) of
+            ok = answer(From, case term(Decoded, Simpler) of
                                   {ok, Reply} -> reply(Reply, Proxy);
                                   {error, Why} -> {error, {unsafe_reply, Why}}
                               end),
@@ -347,8 +347,8 @@ frame({reply, Number, Decoded, Simpler}, Frame, #proxy{calls = Before} = Proxy) 
         error ->
             pace(Frame, ?FRAME_US, Proxy)
     end;
-frame({exit, _, Decoded, Simpler}, Frame, Proxy) ->
-    finish(case term(Decoded, Simpler, Frame, Proxy) of
+frame({exit, _, Decoded, Simpler}, _, Proxy) ->
+    finish(case term(Decoded, Simpler) of
                {ok, Reason} -> {child, short_reason(quorate_untrusted:exit_reason(Reason))};
                {error, Why} -> {isolated_vm, {unsafe_reason, Why}}
            end, 0, Proxy);
@@ -369,18 +369,8 @@ reply(Reply, #proxy{start = {quorate_server, _, _}}) -> quorate_untrusted:server
 reply({'$quorate_tree' = Tag, Result}, _) -> {Tag, quorate_untrusted:tree_result(Result)};
 reply(Reply, _) -> Reply.
 
-term({ok, Term}, _, _, _) ->
-    {ok, Term};
-term({error, Why}, Simpler, Frame, Proxy) ->
-    Again = case is_tuple(Why) andalso quorate_untrusted:learn_atoms(modules(Proxy)) of
-                true -> quorate_frame:decode(Frame);
-                false -> error
-            end,
-    case Again of
-        {_, _, Decoded, _} -> term(Decoded, Simpler, Frame, Proxy);
-        _ when Simpler =:= <<>> -> {error, Why};
-        _ -> quorate_untrusted:decode(Simpler)
-    end.
+term({error, _}, Simpler) when Simpler =/= <<>> -> quorate_untrusted:decode(Simpler);
+term(Decoded, _) -> Decoded.
 
 modules(#proxy{start = {quorate_server, _, [#{found := Module}]}}) ->
     [Module, quorate_server, elixir];

@@ -38,7 +38,7 @@ publish(Id, Epoch, Bytes, Modules) ->
            Modules :: [module()]) -> ok.
 keep(Id, Epoch, {Number, EncodedName}, Bytes, Modules) ->
     {Name, Decoded} = case decode_name(EncodedName, Modules) of
-                          {ok, Given} -> {Given, decode(Bytes, Modules)};
+                          {ok, Given} -> {Given, quorate_untrusted:decode(Bytes, Modules)};
                           {error, Fault} -> {{unsafe_name, Number}, {error, {name, Fault}}}
                       end,
     Event = case Decoded of
@@ -56,7 +56,7 @@ run(Id, Epoch, Number) ->
       began => get(?BEGAN)}.
 
 pass_on(Id, Epoch, Bytes, Modules) ->
-    case decode(Bytes, Modules) of
+    case quorate_untrusted:decode(Bytes, Modules) of
         {ok, {event, Event}} -> quorate_server_watchers:event(Id, Epoch, Event);
         {ok, {changed, View}} -> quorate_server_watchers:changed(Id, Epoch, {changed, View});
         {ok, deleted} -> quorate_server_watchers:changed(Id, Epoch, deleted);
@@ -65,18 +65,7 @@ pass_on(Id, Epoch, Bytes, Modules) ->
     end.
 
 decode_name(Bytes, _) when byte_size(Bytes) > ?NAME_MAX -> {error, too_large};
-decode_name(Bytes, Modules) -> decode(Bytes, Modules).
-
-decode(Bytes, Modules) ->
-    case quorate_untrusted:decode(Bytes) of
-        {error, {unknown_atom, _}} = Error ->
-            case quorate_untrusted:learn_atoms(Modules) of
-                true -> quorate_untrusted:decode(Bytes);
-                false -> Error
-            end;
-        Result ->
-            Result
-    end.
+decode_name(Bytes, Modules) -> quorate_untrusted:decode(Bytes, Modules).
 
 refuse(Id, Why) ->
     _ = put(?REFUSED, true) =:= true orelse

@@ -62,7 +62,7 @@ split([{Number, Size} | Sizes], Bytes) ->
     [{Number, Message} | split(Sizes, Rest)].
 
 decode(Bytes, Modules) ->
-    case quorate_isolated_tasks:argument(Bytes, Modules) of
+    case quorate_untrusted:decode(Bytes, Modules) of
         {ok, Message} -> Message;
         {error, Why} -> throw({unsafe_message, Why})
     end.

@@ -7,7 +7,7 @@
 %% A task sends its proxy `{quorate_isolated, {task, Pid, Result}}', or exits.
 -module(quorate_isolated_tasks).
 
--export([function/4, connection/4, start/1, argument/2]).
+-export([function/4, connection/4, start/1]).
 
 -type result() :: {answer, term()} | {denied, Object :: binary()} | {socket, non_neg_integer()}
                 | {forbidden, Module :: binary()}.
@@ -27,7 +27,7 @@
                Code :: [module()]) -> pid().
 function({Module, Function, Args}, Encoded, #{id := Id} = Context, Code) ->
     start(fun() ->
-        case {quorate_lease_end:is_ahead(), argument(Encoded, [Module | Code])} of
+        case {quorate_lease_end:is_ahead(), quorate_untrusted:decode(Encoded, [Module | Code])} of
             {false, _} ->
                 {answer, {error, not_owner}};
             {true, {error, Why}} ->
@@ -70,17 +70,6 @@ connection(Destination, Port, Ms, Policy) ->
 start(Task) ->
     Proxy = self(),
     spawn_link(fun() -> tell(Proxy, Task()) end).
-
-%% @doc Decodes a term from inside, which may have the atoms of these modules.
--spec argument(binary(), [module()]) -> {ok, term()} | {error, quorate_untrusted:why()}.
-argument(Encoded, Modules) ->
-    case quorate_untrusted:decode(Encoded) of
-        {error, {unknown_atom, _}} ->
-            _ = quorate_untrusted:learn_atoms(Modules),
-            quorate_untrusted:decode(Encoded);
-        Decoded ->
-            Decoded
-    end.
 
 %% Internals
 

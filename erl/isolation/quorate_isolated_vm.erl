@@ -182,7 +182,7 @@ await(Wanted, #vm{port = Port, channel = Channel} = Vm, Until, Said) ->
         {Port, {data, <<Wanted, _/binary>> = Message}} ->
             Message;
         {tcp, Channel, Frame} when Wanted =:= frame ->
-            case quorate_frame:decode(Frame) of
+            case quorate_frame:decode(Frame, []) of
                 {message, _, Message, _} -> Message;
                 _ -> quorate_isolated_host:cannot("the runtime inside is from another release", [])
             end;

@@ -299,7 +299,7 @@ opened(Part) ->
         {ok, Outbox} ->
             Outbox;
         {error, _} ->
-            _ = quorate_untrusted:learn_atoms([?MODULE]),
+            ok = quorate_untrusted:learn_atoms([?MODULE]),
             {ok, Outbox} = quorate_untrusted:open(Part),
             Outbox
     end.

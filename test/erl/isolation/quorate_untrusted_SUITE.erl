@@ -49,6 +49,7 @@ fuzzed_frames(_) ->
     Count = list_to_integer(os:getenv("FUZZ_FRAMES", "30000")),
     Seeds = list_to_tuple([iolist_to_binary(Frame) || Frame <- seeds()]),
     Round = fun(N) -> fuzz(N, Seeds, #{}) end,
+    ok = quorate_untrusted:learn_atoms([quorate_frame]),
     _ = Round(1000), % loads the modules
     Atoms = erlang:system_info(atom_count),
     Outcomes = Round(Count),
@@ -60,7 +61,7 @@ fuzz(0, _, Outcomes) ->
     Outcomes;
 fuzz(Left, Seeds, Outcomes) ->
     Frame = mutate(rand:uniform(3), element(rand:uniform(tuple_size(Seeds)), Seeds), Seeds),
-    Outcome = case quorate_frame:decode(Frame) of
+    Outcome = case quorate_frame:decode(Frame, []) of
                   error -> broken;
                   {message, _, Message, _} -> true = is_plain(Message, Frame), message;
                   {_, _, {ok, Term}, _} -> true = is_plain(Term, Frame), accepted;

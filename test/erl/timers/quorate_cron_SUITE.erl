@@ -92,7 +92,7 @@ a_clock_that_is_set_back(_) ->
 
 forged_timers(_) ->
     Decode = fun(Message) ->
-        quorate_frame:decode(iolist_to_binary(quorate_frame:message(1, Message, <<>>)))
+        quorate_frame:decode(iolist_to_binary(quorate_frame:message(1, Message, <<>>)), [])
     end,
     Write = fun(Cron) -> {server_write, none, [{<<"k">>, 1, <<"m">>, 0, {cron, Cron}}], none} end,
     ?assertMatch({message, _, _, _}, Decode(Write({<<"@daily">>, ?BERLIN, 1}))),

@@ -14,8 +14,9 @@
 
 suite() -> [{timetrap, {seconds, 240}}].
 
+%% The isolated tree comes first, so that its worker has loaded nothing for an ordinary one.
 all() ->
-    [no_call_fails_in_moves_and_restarts, an_isolated_tree, a_caller_gives_up, a_lost_node,
+    [an_isolated_tree, no_call_fails_in_moves_and_restarts, a_caller_gives_up, a_lost_node,
      a_tree_watches_another, no_quorum_is_no_absence].
 
 init_per_suite(Given) ->
