@@ -358,6 +358,7 @@ end).
 %% Only the time since the rate has allowed a start counts as a long wait. A server that wakes asks
 %% again, with the time that its clock has advanced.
 a_rate_is_no_fault(Config) -> on(Config, manual(<<"fault-">>), fun() ->
+    await(findings, work_failing, []), % those of earlier cases end only after their servers
     ok = set_limit(l, #{concurrency => 1, per_tenant => #{rate => {1, day}}}),
     act(1, [], [job(j, [{limit, {l, acme}}])]),
     {j, Pid, _} = started(),
