@@ -4,8 +4,8 @@
 %% this node. So the server sends each change once to a node, however many subscribers that has.
 %%
 %% The server's notices are fast, and their versions order them, but they may be lost. So the relay
-%% also refreshes its view from the stored value (quorate_server_refresh): for each new subscriber,
-%% when an owner starts or is lost, and if a check every few seconds finds that the server has
+%% also refreshes its view from the stored value (quorate_server_refresh): when an owner starts or
+%% is lost, and if a check for each new subscriber, and every few seconds, finds that the server has
 %% written or woken. If no notice arrived during that read, its result wins even with a lower
 %% version, since a rollback or a restore can lower versions.
 %%
@@ -327,7 +327,7 @@ recheck(Relay) -> refresh(Relay#relay{recheck = wanted, pause = ?PAUSE_MIN_MS}).
 
 refresh(#relay{reader = none, address = Address, waiting = Waiting, recheck = Recheck} = Relay) ->
     Known = #{version => Relay#relay.version, digest => Relay#relay.digest,
-              mark => case {Waiting, Recheck} of {[], none} -> Relay#relay.mark; _ -> none end,
+              mark => case trusts_mark(Relay) of true -> Relay#relay.mark; false -> none end,
               kept => quorate_server_replay:offsets(Relay#relay.kept),
               announce => Relay#relay.watchers =:= none, is_awaited => Waiting =/= [],
               initial => lists:keymember(subscribe, 1, [Request || {_, Request} <- Waiting])},
@@ -338,8 +338,17 @@ refresh(#relay{reader = none, address = Address, waiting = Waiting, recheck = Re
 refresh(Relay) ->
     Relay.
 
-refreshed(unchanged, Relay) ->
-    verify_in(verify_ms(), Relay);
+%% A caller's `catch_up' has seen a write whose notice is missing.
+trusts_mark(#relay{recheck = none, waiting = []}) ->
+    true;
+trusts_mark(#relay{recheck = none, waiting = Waiting, content = {changed, _}}) ->
+    not lists:keymember(catch_up, 1, [Request || {_, Request} <- Waiting]);
+trusts_mark(_) ->
+    false.
+
+refreshed(unchanged, #relay{served = Served} = Relay) ->
+    verify_in(verify_ms(), lists:foldl(fun(Waiter, R) -> serve(Waiter, same, R) end,
+                                       Relay#relay{served = []}, Served));
 refreshed({ok, #{owner := Owner, content := Content} = Found}, #relay{served = Served} = Before) ->
     Watchers = case Before#relay.watchers of
                    none -> erlang:monitor(process, quorate_server_watchers);
