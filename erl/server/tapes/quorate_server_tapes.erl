@@ -85,8 +85,21 @@ pair(Key, Value, _) ->
 blocks([Open | Full], {#{blocks := [_ | Full]}, {_, [_, {1, {Size, [{_, Old} | Parts]}}, _]}}) ->
     {_, New} = Part = block(Open),
     {Size - quorate_patch:size(Old) + quorate_patch:size(New), [Part | Parts]};
+blocks(Blocks, {#{blocks := Old}, {_, [_, {1, {_, Parts}}, _]}}) ->
+    quorate_patch:parts(reuse(Blocks, Old, Parts));
 blocks(Blocks, _) ->
     quorate_patch:parts(lists:map(fun block/1, Blocks)).
+
+%% A patch would have to read a new part, even one with the same bytes.
+reuse([Same | New], [Same | Old], [Part | Parts]) ->
+    [Part | reuse(New, Old, Parts)];
+reuse([Block | New], [_ | Older] = Old, [{Name, _} | Later] = Parts) ->
+    case block(Block) of
+        {Newer, _} = Part when Newer < Name -> [Part | reuse(New, Old, Parts)];
+        Part -> [Part | reuse(New, Older, Later)]
+    end;
+reuse(New, _, _) ->
+    lists:map(fun block/1, New).
 
 %% Names have to ascend. The second clause is for a format of a later release.
 block(?BLOCK(Number, _, _, _) = Block) ->
