@@ -244,6 +244,7 @@ static int read_options(struct bytes raw, struct api_request *request,
         {IF(AFTER, "after"), AS_ARGUMENT(read_after)},
         {IF(PREFIX, "prefix"), AS_CALL(read_prefix, request)},
         {IF(PREFIX, "failed_jobs"), AS_SWITCH(&request->only_marked)},
+        {IF(PREFIX, "with_alarm"), AS_SWITCH(&request->only_with_alarm)},
         {IF(WORKER, "worker"), AS_NODE(&request->worker)},
         {IF(ADDRESS, "address"), AS_ARGUMENT(read_address)},
         {IF(REQUIRED, "required"),
@@ -320,6 +321,10 @@ int arguments_options(struct bytes raw, struct api_request *request,
     }
     if (rv == 0 && request->only_marked && request->type == API_LOCKS) {
         return arguments_fail(reason, "failed_jobs");
+    }
+    if (rv == 0 && request->only_with_alarm &&
+        (request->worker.size > 0 || request->type == API_LOCKS)) {
+        return arguments_fail(reason, "with_alarm");
     }
     /* One that exists may have checkpoints already. A tree gets them. */
     if (rv == 0 && request->sleeps && request->type != API_CHANGE_SANDBOX &&

@@ -118,6 +118,7 @@ struct api_request {
     bool sleeps;      /* CREATE_SANDBOX, CHANGE_SANDBOX: with `sleep_after` */
     bool has_tree;    /* the same with `tree`, which may be false */
     bool only_marked; /* SANDBOXES: the option `failed_jobs` */
+    bool only_with_alarm; /* SANDBOXES: the option `with_alarm` */
     bool stays_in_memory; /* a local SANDBOX reads no evicted entry */
 
     uint64_t epoch; /* REPLICATE_STATE, DELETE_STATE, KEEP_COPY, RESTORED */

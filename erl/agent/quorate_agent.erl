@@ -44,7 +44,7 @@
 -include("quorate_agent.hrl").
 
 -export([start_link/1, member_ready/1, member_event/1, await_attached/1, leave/0, know/1]).
--export([merged/2, bootstrap/0, run/0]).
+-export([merged/2, bootstrap/0, run/0, lease/0]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2, terminate/2]).
 
 -define(CALL_MS, 5000).
@@ -110,6 +110,10 @@ merged(Source, Target) ->
 bootstrap() ->
     gen_server:cast(?MODULE, {bind, 0}).
 
+%% @doc Returns the id of this node's lease, as {@link quorate:workers/0} shows it.
+-spec lease() -> non_neg_integer() | undefined.
+lease() -> gen_server:call(?MODULE, lease, ?CALL_MS).
+
 %% @doc Returns the incarnation of the agent, which changes whenever this node loses its
 %% lease; undefined without an agent.
 -spec run() -> quorate_lease:incarnation() | undefined.
@@ -174,6 +178,8 @@ handle_call(pressure, _, #state{table = Table} = State) ->
     Admission = quorate_admission:recheck(State#state.admission),
     {reply, quorate_admission:pressure(quorate_sandbox_table:size(Table), Admission),
      State#state{admission = Admission}};
+handle_call(lease, _, #state{lease = Lease} = State) ->
+    {reply, quorate_lease:id(Lease), State};
 handle_call(run, _, #state{lease = Lease} = State) ->
     {reply, quorate_lease:incarnation(Lease), State};
 handle_call(leave, From, #state{leavers = Leavers} = State) ->

@@ -18,8 +18,8 @@
 
 -opaque pages() :: #pages{}.
 -type options() :: #{limit := pos_integer(), atom() => term()}.
-%% A page with fewer than `limit' items is the last.
--type read() :: fun((options()) -> [item()] | error()).
+%% A page with fewer than `limit' items is the last, unless it is tagged `more'.
+-type read() :: fun((options()) -> [item()] | {more, [item(), ...]} | error()).
 %% A row, or only its id.
 -type item() :: map() | quorate:id().
 -type error() :: {error, quorate:reason()}.
@@ -52,7 +52,8 @@ next(Size, #pages{read = Read, key = Key, options = #{limit := Limit} = Options}
     case Read(Options) of
         {error, Reason} -> {error, Reason};
         Items when length(Items) < Limit -> next(Size, Pages#pages{items = Items, options = done});
-        Items ->
+        Page ->
+            Items = case Page of {more, Some} -> Some; _ -> Page end,
             After = key(Key, lists:last(Items)),
             next(Size, Pages#pages{items = Items, options = Options#{'after' => After}})
     end.

@@ -286,7 +286,7 @@ read(sandbox, [Id | Options], #state{sandboxes = All}) ->
 read(specification, [Id], #state{sandboxes = All}) ->
     {ok, quorate_local_sandboxes:specification(Id, All)};
 read(sandboxes, Options, #state{sandboxes = All}) ->
-    Keys = [limit, 'after', prefix, worker, consistency, failed_jobs],
+    Keys = [limit, 'after', prefix, worker, consistency, failed_jobs, with_alarm],
     quorate_local_sandboxes:list(options(Options, Keys), All);
 read(move_sandbox, [Id | _], #state{sandboxes = All}) ->
     _ = quorate_local_sandboxes:get(Id, All),

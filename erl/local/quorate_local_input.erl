@@ -89,7 +89,7 @@ is_valid(Key, Value) when Key =:= limit; Key =:= seq; Key =:= required ->
 is_valid(patches, Value) -> Value =:= true orelse Value =:= auto;
 is_valid(Key, Value) when Key =:= timers; Key =:= periodic_timers; Key =:= outbox;
                           Key =:= job_options; Key =:= job_states; Key =:= long_request_ids;
-                          Key =:= failed_jobs ->
+                          Key =:= failed_jobs; Key =:= with_alarm ->
     Value =:= true;
 is_valid(job_status, {Mark, Epoch}) ->
     lists:member(Mark, [none, failing, failed]) andalso is_integer(Epoch);

@@ -385,7 +385,8 @@ row(#entry{id = Id, epoch = Epoch, status = Status, pid = Pid, is_pinned = IsPin
 take({Id, Entry, Iterator}, Left, Prefix, Options)
   when Left > 0, binary_part(Id, 0, byte_size(Prefix)) =:= Prefix ->
     #{worker := Worker} = Row = row(Entry),
-    IsWanted = not is_map_key(failed_jobs, Options) orelse has_job_mark(Entry),
+    IsWanted = (not is_map_key(failed_jobs, Options) orelse has_job_mark(Entry))
+        andalso (not is_map_key(with_alarm, Options) orelse may_wake(Entry)),
     case maps:get(worker, Options, Worker) of
         Worker when IsWanted ->
             [maps:merge(Row, maps:with([long_request_ids], Entry#entry.options))
@@ -398,6 +399,9 @@ take(_, _, _, _) ->
 
 has_job_mark(#entry{options = #{job_status := {Mark, _}}}) -> Mark =/= none;
 has_job_mark(#entry{}) -> false.
+
+may_wake(#entry{status = sleeping, alarm = Alarm}) -> Alarm =/= infinity;
+may_wake(#entry{status = Status}) -> Status =/= running.
 
 tell(Answer, #entry{waiting = Waiting} = Entry) ->
     lists:foreach(fun(From) -> gen_server:reply(From, Answer) end, Waiting),

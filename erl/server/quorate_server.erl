@@ -642,7 +642,8 @@ jobs(Servers) -> jobs(Servers, #{}).
 
 %% @doc Returns a page of the jobs that match the filters, or with `summary' their counts by kind
 %% and by function. It wakes no server. An index has the jobs with the `status' `failed' or
-%% `failing'; any other query reads each server's state. `values' adds what the jobs have saved.
+%% `failing'; any other query reads the servers that have work, or sleep with a timer. `values' adds
+%% what the jobs have saved.
 -spec jobs(job_servers(), job_query()) -> {ok, job_page() | job_summary()} | {error, reason()}.
 jobs(Servers, Query) ->
     only_outside(jobs, fun() -> quorate_server_job_list:list(Servers, Query) end).

@@ -56,8 +56,12 @@ const struct sandbox *sandbox_walk_next(struct sandbox_walk *walk)
     if (walk->page.count > 0 &&
         (loaded == NULL ||
          bytes_compare(walk->page.entries->id, loaded->id) < 0)) {
-        walk->evicted = entry_sandbox(walk->registry, walk->page.entries++);
+        const struct entry *entry = walk->page.entries++;
+
         walk->page.count--;
+        walk->evicted = entry_sandbox(walk->registry, entry);
+        walk->evicted_may_wake = entry->alarm_ms != 0 ||
+                                 entry_follows_recovery(walk->registry, entry);
         return &walk->evicted;
     }
     if (loaded == NULL || !is_in_range(walk, loaded->id)) {
@@ -65,4 +69,15 @@ const struct sandbox *sandbox_walk_next(struct sandbox_walk *walk)
     }
     walk->loaded = find_loaded(walk, loaded->id, false);
     return loaded;
+}
+
+bool sandbox_walk_may_wake(const struct sandbox_walk *walk,
+                           const struct sandbox *sandbox)
+{
+    if (sandbox == &walk->evicted) {
+        return walk->evicted_may_wake;
+    }
+    return sandbox->status == SANDBOX_SLEEPING
+               ? sandbox->has_alarm
+               : sandbox->status != SANDBOX_RUNNING;
 }

@@ -14,6 +14,7 @@ struct sandbox_walk {
     bool only_marked;
     const struct sandbox *loaded; /* the next one of the registry */
     struct sandbox evicted;       /* the last one of the page */
+    bool evicted_may_wake;
 };
 
 /* `page` is the result of the query; NULL: nothing is evicted. */
@@ -25,5 +26,10 @@ void sandbox_walk_begin(struct sandbox_walk *walk,
 /* Returns NULL at the end of the page. A sandbox is valid until the next call,
  * and its id as long as the page. */
 const struct sandbox *sandbox_walk_next(struct sandbox_walk *walk);
+
+/* Returns whether the sandbox that the walk has just returned may have an
+ * alarm: it neither runs, nor sleeps without one. */
+bool sandbox_walk_may_wake(const struct sandbox_walk *walk,
+                           const struct sandbox *sandbox);
 
 #endif

@@ -1,19 +1,22 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The lists of sandboxes and of locks while some are evicted, and that of
  * marked servers. Callers take a short list for the end, so it reads pages
- * until it has `limit` rows, or answers with an error. */
+ * until it has `limit` rows, or answers with an error. Only a list `with_alarm`
+ * ends early, with the last sandbox that it has looked at, so that its time is
+ * bounded. Its callers ask until they get an empty list. */
 #include "base/err.h"
 #include "base/mem.h"
 #include "etf/build.h"
 #include "node/eviction/walk.h"
 #include "node/sandboxes/internal.h"
 
-enum { ROW_SIZE_MAX = 4096, PAGE_MIN = 16 };
+enum { ROW_SIZE_MAX = 4096, PAGE_MIN = 16, SKIPPED_MAX = 16384 };
 
 struct paged_listing {
     uint64_t request_number;
     struct buf rows;
     uint32_t count;
+    uint32_t skipped;
     struct eviction_query query; /* borrows from the request, and `after` */
     uint8_t after[REGISTRY_ID_SIZE_MAX];
 };
@@ -35,6 +38,12 @@ static void end(struct node *node, struct request *request,
     mem_free(listing);
 }
 
+static bool is_full(const struct paged_listing *listing,
+                    const struct api_request *api)
+{
+    return listing->count == api->limit || listing->skipped == SKIPPED_MAX;
+}
+
 static void was_scanned(struct node *node, void *arg, int rv,
                         const struct eviction_page *page)
 {
@@ -49,13 +58,17 @@ static void was_scanned(struct node *node, void *arg, int rv,
         return;
     }
     sandbox_walk_begin(&walk, &node->machine.registry, &listing->query, page);
-    for (; listing->count < request->api.limit &&
-           (sandbox = sandbox_walk_next(&walk)) != NULL;
-         listing->count++) {
-        listings_put_row(node, sandbox, &listing->rows);
+    while (!is_full(listing, &request->api) &&
+           (sandbox = sandbox_walk_next(&walk)) != NULL) {
+        if (!request->api.only_with_alarm ||
+            sandbox_walk_may_wake(&walk, sandbox) ||
+            ++listing->skipped == SKIPPED_MAX) {
+            listings_put_row(node, sandbox, &listing->rows);
+            listing->count++;
+        }
     }
     rv = buf_error(&listing->rows);
-    if (rv == 0 && listing->count < request->api.limit && page->last.size > 0) {
+    if (rv == 0 && !is_full(listing, &request->api) && page->last.size > 0) {
         uint8_t *room = listing->after;
 
         /* Tombstones, or records of the other kind, may fill many pages. */
@@ -79,7 +92,7 @@ static enum record_kind kind_of(const struct api_request *api)
 bool evicted_listing_try(struct node *node, const struct api_request *api,
                          struct buf *result)
 {
-    if (api->only_marked ||
+    if (api->only_marked || api->only_with_alarm ||
         (api->worker.size == 0 && eviction_has_any(node, kind_of(api)))) {
         return false;
     }

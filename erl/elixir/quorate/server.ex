@@ -1035,8 +1035,9 @@ defmodule Quorate.Server do
     * `:older_than`, `:newer_than` - milliseconds since its creation, or its last retry or release.
     * `:id` - the id of one job.
 
-  **Only `:failed` and `:failing` are indexed**. Any other query reads every server's state, which
-  takes minutes for a million keys.
+  `:failed` and `:failing` are indexed. Any other query reads the servers that have work, and those
+  that sleep with a timer. **With `delete_after` or cron timers that is every key**, which takes
+  minutes for a million. All keys are also read while a worker doesn't answer.
 
   ## Options
 

@@ -4,7 +4,7 @@
 %% group of them concurrently.
 -module(quorate_server_pages).
 
--export([new/3, concurrently/2, retry/1]).
+-export([new/3, read/2, concurrently/2, retry/1]).
 
 %% Calls are repeated for this long, so that the election of a leader doesn't end a long iteration.
 -define(RETRY_MS, 15000).
@@ -14,13 +14,17 @@
 -spec new(#{prefix := binary(), limit := pos_integer(), failed_jobs => boolean()},
           After :: binary(), Keep :: id | [atom()]) -> quorate_pagination:pages().
 new(Range, After, Keep) ->
-    Read = fun(Options) ->
-        case retry(fun() -> quorate_client:sandboxes(Options) end) of
-            {error, Reason} -> {error, Reason};
-            Rows -> [item(Keep, Row) || Row <- Rows]
-        end
-    end,
-    quorate_pagination:new(Read, id, Range#{'after' => After, consistency => linearizable}).
+    quorate_pagination:new(fun(Options) -> read(Options, Keep) end, id,
+                           Range#{'after' => After, consistency => linearizable}).
+
+%% @doc Reads one page.
+-spec read(Options :: map(), Keep :: id | [atom()]) ->
+          [quorate:id() | map()] | {error, quorate:reason()}.
+read(Options, Keep) ->
+    case retry(fun() -> quorate_client:sandboxes(Options) end) of
+        {error, Reason} -> {error, Reason};
+        Rows -> [item(Keep, Row) || Row <- Rows]
+    end.
 
 %% @doc Calls a function for each input in a process of its own, in the caller's scope. The function
 %% needs its own timeout.

@@ -2,8 +2,8 @@
 %% @private
 %% @doc Reads the jobs of many servers from their stored values, in the order of their ids, and
 %% wakes none. For failed and failing jobs the members list only the servers with a job mark, which
-%% makes the scan `indexed'. Its memory is bounded: one page of ids, and the values of one group of
-%% concurrent reads.
+%% makes the scan `indexed'. For other jobs it reads the servers of quorate_server_with_work. Its
+%% memory is bounded: one page of ids, and the values of one group of concurrent reads.
 -module(quorate_server_job_scan).
 
 -export([fold/4, status/1, each/2]).
@@ -44,8 +44,7 @@ fold(#{servers := Servers, 'after' := {Id, JobId}} = Query, Reduce, Take, Acc) -
                 {id, Only} ->
                     quorate_pagination:only(Only);
                 {prefix, Prefix} ->
-                    Range = #{prefix => Prefix, limit => ?PAGE, failed_jobs => IsIndexed},
-                    Later = quorate_server_pages:new(Range, Id, id),
+                    Later = pages(IsIndexed, Prefix, Id),
                     case IsBegun andalso binary:longest_common_prefix([Id, Prefix])
                         =:= byte_size(Prefix) of
                         true -> quorate_pagination:add_first(Id, Later);
@@ -76,6 +75,11 @@ each(Fun, Inputs) ->
     {[{Id, Value} || {Id, {ok, Value}} <- Pairs], [{Id, Why} || {Id, {error, Why}} <- Pairs]}.
 
 %% Internals
+
+pages(true, Prefix, After) ->
+    quorate_server_pages:new(#{prefix => Prefix, limit => ?PAGE, failed_jobs => true}, After, id);
+pages(false, Prefix, After) ->
+    quorate_server_with_work:pages(Prefix, After, ?PAGE).
 
 scan(#scan{query = Query, pages = Before, ending = Ending} = Scan, Reduce, Take, Acc) ->
     case quorate_pagination:next(map_get(group, Query), Before) of
