@@ -44,10 +44,11 @@ new(#{start := {quorate_server, start_link, [#{found := Module} = Arguments]}},
                   {ok, {quorate_server, _, #{} = Value}} -> not is_map_key(state, Value);
                   _ -> State =:= undefined
               end,
+    Start = quorate_server_table:add(Id, IsEmpty),
+    ok = quorate_server_table:put_isolated(Id),
     {#store{id = Id, epoch = Epoch, server = {Storage, Module}},
-     #{server => quorate_server_table:add(Id, IsEmpty), module => Module,
-       restore => quorate_server_writer:restore(Storage),
-       timers => quorate_server_writer:timers(Storage)}};
+     #{server => Start, module => Module, restore => quorate_server_writer:restore(Storage),
+       timers => timers(Storage)}};
 new(_, #{id := Id, epoch := Epoch} = Context) ->
     Keys = [{quorate_untrusted:key(Key), Key} || Key <- maps:get(timer_keys, Context, [])],
     {#store{id = Id, epoch = Epoch, plain_keys = maps:from_list(Keys)}, #{}}.
@@ -78,9 +79,8 @@ carry_out({with_outbox, Size, Write}, Bytes, #store{server = {_, _}} = Store) ->
     {Outbox, Rest} = split_binary(Bytes, Size),
     write(Write, Rest, #{outbox => quorate_untrusted:mark(Outbox)}, Store);
 carry_out({firing, Bytes}, _, #store{server = {Storage, _}} = Store) ->
-    Timers = quorate_server_writer:timers(Storage),
     %% A timer from before the server was isolated has a plain key.
-    Found = [{Key, Timer} || {Key, Timer} <- maps:to_list(Timers),
+    Found = [{Key, Timer} || {Key, Timer} <- maps:to_list(timers(Storage)),
                              Key =:= quorate_untrusted:mark(Bytes)
                                  orelse quorate_untrusted:key(Key) =:= Bytes],
     {ok, Store#store{firing = hd(Found ++ [none])}};
@@ -152,10 +152,12 @@ delete(#store{id = Id} = Store) ->
 -spec crashed(Reason :: term(), store()) -> ok.
 crashed(Reason, #store{id = Id, server = {Storage, _}, firing = {Key, Timer}})
   when Reason =/= {isolated_vm, lease_expired} ->
-    case quorate_server_writer:timers(Storage) of
-        #{Key := Timer} = Timers ->
+    case timers(Storage) of
+        #{Key := Timer} ->
             Later = quorate_timers:failed(os:system_time(millisecond), Timer),
-            Written = quorate_server_writer:write_timers(Timers#{Key := Later}, Storage),
+            Timers = quorate_timer_set:change(#{Key => Later},
+                                              quorate_server_writer:timers(Storage)),
+            Written = quorate_server_writer:write_timers(Timers, Storage),
             logger:error("quorate: the virtual machine of server ~ts has ended during a timer, "
                          "which ~ts: ~0tP",
                          [quorate_log:text(Id),
@@ -168,6 +170,8 @@ crashed(_, _) ->
     ok.
 
 %% Internals
+
+timers(Storage) -> quorate_timer_set:timers(quorate_server_writer:timers(Storage)).
 
 write_state(Id, Epoch, State, Options) ->
     case quorate_node_table:is_tree(Id) of
@@ -199,7 +203,9 @@ write({server_write, State, Timers, DeleteAfter}, Bytes, Outbox,
               none -> maps:from_list(Marked);
               _ -> maps:from_list([{?DELETE_AFTER, DeleteAfter} | Marked])
           end,
-    case quorate_server_writer:write(Value, erlang:external_size(Value), All, Storage) of
+    Changes = maps:merge(maps:from_keys(maps:keys(timers(Storage)), cancel), All),
+    Set = quorate_timer_set:change(Changes, quorate_server_writer:timers(Storage)),
+    case quorate_server_writer:write(Value, erlang:external_size(Value), Set, Storage) of
         {ok, Written} ->
             ok = quorate_server_table:put_empty(Id, State =:= none),
             {ok, Store#store{server = {Written, Module}}};

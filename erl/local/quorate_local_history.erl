@@ -65,8 +65,8 @@ revert(Stored, {Earlier, {Old, Bytes}}, Version, Options) ->
     State = quorate_outbox_return:replace_encoded(Old, Present),
     Timers = quorate_timers:restored(Now, quorate_timers:decode(Bytes)),
     {ok, Restored} = quorate_timers:encode(Timers),
-    History = quorate_history:add({Version, Now}, {State, Restored},
-                                  quorate_chain:extras(Timers, Earlier), Before),
+    Extras = quorate_chain:extras(quorate_timer_set:new(Timers), Earlier),
+    History = quorate_history:add({Version, Now}, {State, Restored}, Extras, Before),
     <<131, (quorate_history:bytes_from(0, quorate_history:compact(Now, History)))/binary>>.
 
 %% Internals

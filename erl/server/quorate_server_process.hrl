@@ -84,14 +84,17 @@
                  relocation :: {At :: integer(), IsMoving :: boolean()} | undefined,
                  %% outbox/ only:
                  attempts :: quorate_server_outbox:attempts(),
-                 permits = #{} :: quorate_server_permits:permits(),
+                 permits :: quorate_server_permits:permits(),
                  %% jobs/ only:
                  tasks :: quorate_server_tasks:tasks(),
                  %% At least the size of the results in the outbox, and the finished jobs whose
                  %% results don't fit beside them.
                  result_bytes = 0 :: non_neg_integer(),
                  unstored = #{} :: #{quorate_outbox:key() => quorate_outbox:item()},
+                 %% Until this time of quorate_server_run:clock/0, no run can count as hung.
+                 calm_until = none :: integer() | none,
                  %% messages/ only:
                  %% The receivers to tell once the removal of their messages is saved.
                  confirmations = #{} :: #{quorate_outbox:key() => {pid(), quorate_outbox:serial()}},
+                 confirmed = none :: quorate_outbox:outbox() | none, % as saved at the last look
                  tickets = #{} :: #{quorate_outbox:sender() => binary()}}). % given to senders

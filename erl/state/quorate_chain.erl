@@ -60,11 +60,12 @@ decode(<<16#C8, _/binary>>) -> error(badarg);
 decode(_) -> plain.
 
 %% @doc Returns the extras of a new record.
--spec extras(quorate_timers:timers(), RevertedTo :: quorate:version() | none) -> binary().
-extras(Timers, none) when map_size(Timers) =:= 0 ->
-    <<>>;
+-spec extras(quorate_timer_set:set(), RevertedTo :: quorate:version() | none) -> binary().
 extras(Timers, none) ->
-    <<?TIMERS, 12, (map_size(Timers)):32, (quorate_timers:alarm(Timers)):64>>;
+    case map_size(quorate_timer_set:timers(Timers)) of
+        0 -> <<>>;
+        Count -> <<?TIMERS, 12, Count:32, (quorate_timer_set:alarm(Timers)):64>>
+    end;
 extras(Timers, {Epoch, Seq}) ->
     <<(extras(Timers, none))/binary, ?REVERT, 16, Epoch:64, Seq:64>>.
 

@@ -59,7 +59,7 @@ take(History, _, Change, Store) ->
 merge(State, History, Store) ->
     Change = #{state => quorate_chain_store:encode(State)},
     Both = maps:merge(timers(History, Store), quorate_chain_store:timers(Store)),
-    case quorate_chain_store:put(Change#{timers => Both}, Store) of
+    case quorate_chain_store:put(Change#{timers => quorate_timer_set:new(Both)}, Store) of
         {error, {badarg, {limit, timers}}} ->
             logger:warning("quorate: a merged state keeps only the timers of its owner, because "
                            "those of both sides exceed the limit; the conflict copy has the rest"),
@@ -109,5 +109,5 @@ timers(History, Store) ->
 
 put_newest(Change, History, Store) ->
     {_, {State, _}} = quorate_history:newest(History),
-    quorate_chain_store:put(maps:merge(#{state => State, timers => timers(History, Store)}, Change),
-                            Store).
+    Timers = quorate_timer_set:new(timers(History, Store)),
+    quorate_chain_store:put(maps:merge(#{state => State, timers => Timers}, Change), Store).

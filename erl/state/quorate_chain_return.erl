@@ -47,4 +47,5 @@ record(Now, {State, Bytes}, RevertedTo, Origin) ->
     {ok, Encoded} = quorate_timers:encode(Timers),
     Release = quorate_chain:release_extra(maps:get(deployment, Origin, 0),
                                           maps:get(schema, Origin, none)),
-    {{State, Encoded}, <<(quorate_chain:extras(Timers, RevertedTo))/binary, Release/binary>>}.
+    Extras = quorate_chain:extras(quorate_timer_set:new(Timers), RevertedTo),
+    {{State, Encoded}, <<Extras/binary, Release/binary>>}.

@@ -79,16 +79,17 @@ is_unsaved(#delivery{sent = Sent, planned = Planned}) -> map_size(Sent) + map_si
 
 %% @doc Sends the messages of those acknowledged timers that are due. Returns the milliseconds
 %% until the next one.
--spec fire(quorate_timers:timers(), delivery()) -> {timeout(), delivery()}.
-fire(Timers, #delivery{receiver = {Pid, _}, sent = Sent, planned = Planned} = Delivery)
-  when map_size(Timers) > 0 ->
+-spec fire(quorate_timer_set:set(), delivery()) -> {timeout(), delivery()}.
+fire(Timers, #delivery{receiver = {Pid, _}, sent = Sent, planned = Planned} = Delivery) ->
     Now = os:system_time(millisecond),
-    Waiting = maps:without(maps:keys(Sent) ++ maps:keys(Planned), Timers),
+    Waiting = without(maps:keys(Sent) ++ maps:keys(Planned), Timers),
     Keys = [begin Pid ! {quorate_timer, Key, Message}, Key end
-            || {Key, {_, Message, _}} <- quorate_timers:due(Now, Waiting)],
-    {case quorate_timers:earliest(maps:without(Keys, Waiting)) of
+            || {Key, {_, Message, _}} <- quorate_timer_set:due(Now, Waiting)],
+    {case quorate_timer_set:earliest(without(Keys, Waiting)) of
          infinity -> infinity;
          At -> At - Now
      end, Delivery#delivery{sent = maps:merge(Sent, maps:from_keys(Keys, cancel))}};
 fire(_, Delivery) ->
     {infinity, Delivery}.
+
+without(Keys, Timers) -> quorate_timer_set:change(maps:from_keys(Keys, cancel), Timers).

@@ -344,7 +344,7 @@ write(Write, Cut, {From, Until}, #state{store = Store, delivery = Before} = Stat
     Given = maps:get(timers, Write, #{}),
     Changes = maps:merge(Cut, Given),
     Delivery = quorate_chain_timers:saved(Given, quorate_chain_timers:saved(Cut, Before)),
-    Timers = quorate_timers:change(Changes, quorate_chain_store:timers(Store)),
+    Timers = quorate_timer_set:change(Changes, quorate_chain_store:timer_set(Store)),
     case quorate_chain_store:put((maps:with([state, seq], Write))#{timers => Timers}, Store) of
         {ok, Next} ->
             #{version := Version} = quorate_chain_store:written(Next),
@@ -413,7 +413,7 @@ fire(#state{store = Store, delivery = Delivery} = State) ->
         true ->
             State;
         false ->
-            {Ms, Next} = quorate_chain_timers:fire(quorate_chain_store:timers(Store), Delivery),
+            {Ms, Next} = quorate_chain_timers:fire(quorate_chain_store:timer_set(Store), Delivery),
             ask_checkpoint(look_in(Ms, State#state{delivery = Next}))
     end.
 

@@ -16,6 +16,7 @@
 -export([put_options/3, reclaimable/0]).
 -export([scope/0, adopt_scope/1, put_scope/2, scope_users/1, delete_scope/1, has_flag/1]).
 -export([put_scheduler/1, scheduler/1, put_test_value/2, test_value/2]).
+-export([put_isolated/1, touch/2, take_touched/1]).
 -export([now/0, is_manual/0, offset/0, put_offset/1]).
 
 -export_type([wait/0, server/0]).
@@ -31,6 +32,7 @@
               leader :: pid() | '_',           % the group leader: the same after a restart
               is_empty :: boolean() | '_',     % it has no saved state
               start :: first | restarted | '_',
+              is_isolated = false :: boolean() | '_',
               passed = 0 :: non_neg_integer() | '_',
               firing = none :: term(),         % the timer that has begun last
               fatal = none :: term(),          % that of the process before a restart
@@ -105,6 +107,11 @@ empty(Ids) ->
 -spec ended([quorate:id()]) -> [quorate:id()].
 ended(Ids) ->
     [Id || Id <- Ids, not ets:member(?TABLE, Id)].
+
+-spec put_isolated(quorate:id()) -> ok.
+put_isolated(Id) ->
+    _ = ets:update_element(?TABLE, Id, {#row.is_isolated, true}),
+    ok.
 
 %% @doc Publishes how many messages may wait inside an isolated server (quorate_server_max_queue).
 -spec put_passed(quorate:id(), non_neg_integer()) -> ok.
@@ -193,8 +200,30 @@ delete_scope(Scope) ->
     true = ets:match_delete(?SCOPES, {'_', Scope}),
     true = ets:delete(?SCOPES, {offset, Scope}),
     true = ets:delete(?SCOPES, {scheduler, Scope}),
+    true = ets:match_delete(?SCOPES, {{touched, Scope, '_'}, '_'}),
     true = ets:match_delete(?SCOPES, {{value, Scope, '_'}, '_'}),
     ok.
+
+%% @doc Notes that a server of a test has started, written or taken a message.
+-spec touch(Scope :: binary(), quorate:id()) -> ok.
+touch(<<>>, _) ->
+    ok;
+touch(Scope, Id) ->
+    true = ets:insert(?SCOPES, {{touched, Scope, Id}, true}),
+    ok.
+
+%% @doc Returns the servers of a test on this node that may have done something since the last call,
+%% or are about to. An isolated server always may.
+-spec take_touched(Scope :: binary()) -> [quorate:id()].
+take_touched(Scope) ->
+    Key = {element, #row.id, '$1'},
+    Rows = ets:select(?TABLE,
+                      [{'$1', [{'>', Key, Scope}, {'<', Key, <<Scope/binary, 255>>}], ['$1']}]),
+    Busy = [Id || #row{id = Id, pid = Pid, is_isolated = IsIsolated} <- Rows,
+                  IsIsolated orelse process_info(Pid, status) =/= {status, waiting}],
+    Touched = lists:append(ets:match(?SCOPES, {{touched, Scope, '$1'}, '_'})),
+    _ = [ets:delete(?SCOPES, {touched, Scope, Id}) || Id <- Touched],
+    Busy ++ Touched.
 
 %% @doc Stores a value until the scope of the calling process is deleted.
 -spec put_test_value(Key :: term(), term()) -> ok.

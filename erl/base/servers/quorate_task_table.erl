@@ -59,16 +59,21 @@ expect_job(Id) ->
                                        has_jobs = true}),
     ok.
 
-%% @doc Names the tasks of {@link put/2}, for the dashboard.
--spec put_names(quorate:id(), gb_trees:tree(Number :: pos_integer(), Name :: term())) -> ok.
+%% @doc Names the oldest tasks of {@link put/2}, for the dashboard. Returns the number of the last
+%% one, if no further task gets a name before one of these has ended.
+-spec put_names(quorate:id(), gb_trees:tree(Number, Name :: term())) -> Number | none
+          when Number :: pos_integer().
 put_names(Id, Tasks) ->
     case rows(Id) of
         [#row{names = Known}] ->
             Names = oldest(gb_trees:next(gb_trees:iterator(Tasks)), Known, ?NAMES_MAX),
             _ = Names =:= Known orelse ets:update_element(?TABLE, Id, {#row.names, Names}),
-            ok;
+            case length(Names) of
+                ?NAMES_MAX -> element(1, lists:last(Names));
+                _ -> none
+            end;
         [] ->
-            ok
+            none
     end.
 
 %% @doc Returns the oldest tasks. Of an isolated server it is only known that it has some.

@@ -132,17 +132,30 @@ is_working(Server) -> not quorate_server_tasks:is_empty(Server).
 
 %% @doc Reports the attempts that have run for an hour without a step. Returns the monotonic time
 %% at which to call it again.
--spec report_hung(#server{}) -> integer() | none.
-report_hung(#server{id = Id} = Server) ->
+-spec report_hung(#server{}) -> {integer() | none, #server{}}.
+report_hung(#server{calm_until = Until} = Server) ->
     Now = quorate_server_run:clock(),
-    Left = [{At + ?HUNG_MS - Now, Name}
-            || #run{progress_at = At, name = Name} <- quorate_server_tasks:jobs(Server)],
-    ok = quorate_server_health:jobs_hung([Name || {Ms, Name} <- Left, Ms =< 0], Id),
-    ok = report_dropped(Server),
-    case Left of
-        [] -> none;
-        _ -> quorate_deadline:in(max(?HUNG_LOOK_MS, element(1, lists:min(Left))))
+    case is_integer(Until) andalso Now < Until andalso quorate_server_tasks:job_count(Server) > 0 of
+        true -> {look_at(Until, Now), Server};
+        false -> find_hung(Now, Server)
     end.
+
+find_hung(Now, #server{id = Id} = Server) ->
+    Runs = quorate_server_tasks:jobs(Server),
+    Times = [{At + ?HUNG_MS, Name} || #run{progress_at = At, name = Name} <- Runs],
+    ok = quorate_server_health:jobs_hung([Name || {At, Name} <- Times, At =< Now], Id),
+    ok = report_dropped(Server),
+    case Times of
+        [] ->
+            {none, Server#server{calm_until = none}};
+        _ ->
+            {First, _} = lists:min(Times),
+            HasDropped = lists:any(fun(#run{dropped = Count}) -> Count > 0 end, Runs),
+            {look_at(First, Now),
+             Server#server{calm_until = case HasDropped of true -> none; false -> First end}}
+    end.
+
+look_at(At, Now) -> quorate_deadline:in(max(?HUNG_LOOK_MS, At - Now)).
 
 %% @doc Has a further attempt start after the next write, unless its result would not fit.
 -spec count_attempt({quorate_outbox:key(), quorate_outbox:item()}, #server{}) -> #server{}.
@@ -156,7 +169,7 @@ count_attempt({Key, #{number := Number} = Item}, Server) ->
 -spec must_wait(Due :: [{quorate_outbox:key(), quorate_outbox:item()}], #server{}) -> boolean().
 must_wait(Due, #server{id = Id} = Server) ->
     (in_state(scheduled, Due) =/= []
-     orelse quorate_outbox:queued(quorate_server_outbox:get(Server)) =/= [])
+     orelse quorate_outbox:count_in(queued, quorate_server_outbox:get(Server)) > 0)
         andalso (quorate_host:stops()):is_stopping(Id).
 
 %% @doc Starts the attempt that was counted, unless the same batch has ended the job. A server that
@@ -234,14 +247,16 @@ review(Now, Before) ->
         Advanced -> quorate_server_outbox:note(fun(_) -> Advanced end, Server)
     end.
 
+%% Each run has its item, so none is lost if there are as many of both.
 review_runs(Now, Before) ->
-    Items = quorate_outbox:items(quorate_server_outbox:get(Before)),
-    Server = store_results(lists:sum([byte_size(Bytes) || {_, #{result := Bytes}} <- Items]),
-                           quorate_server_waits:expire(Now, Items, Before)),
-    case in_state(running, Items) of
-        [] ->
+    Outbox = quorate_server_outbox:get(Before),
+    Server = store_results(quorate_outbox:sum(results, Outbox),
+                           quorate_server_waits:expire(Now, Before)),
+    case quorate_outbox:count_in(running, Outbox) =:= quorate_server_tasks:job_count(Server) of
+        true ->
             Server;
-        Counted ->
+        false ->
+            Counted = in_state(running, quorate_outbox:items(Outbox)),
             Alive = [Job || #run{job = Job} <- quorate_server_tasks:jobs(Server)],
             Lost = Counted -- (Alive ++ unstored(Before)),
             end_lost(Lost, lists:foldl(fun quorate_server_doubt:note_lost/2, Server, Lost))
@@ -311,7 +326,7 @@ count_dropped(Name, #{timer := _}, Before) ->
                     end,
             Server = quorate_server_tasks:update(Run#run{dropped = Count}, Before),
             ok = report_dropped(Server),
-            Server;
+            Server#server{calm_until = none};
         _ ->
             Before
     end;

@@ -27,15 +27,18 @@
 all(Name, Outbox) ->
     case quorate_outbox:find({job, Name}, Outbox) of
         none -> [];
-        Job -> [{{job, Name}, Job} | [Pair || {_, #{name := Own}} = Pair <- others(Outbox),
-                                              Own =:= Name]]
+        Job -> [{{job, Name}, Job} | [Pair || Kind <- [waiting, failed, finished],
+                                              Pair <- others({Kind, Name}, Outbox)]]
     end.
 
 %% @doc Adds a job that has its number and has not run, behind those of its name.
 -spec add({Name :: binary(), origin()}, quorate_outbox:item(), Now :: integer(), outbox()) ->
           outbox().
 add({Name, Origin}, Job, Now, Outbox) ->
-    advance(Now, quorate_outbox:put(key(Name, Origin, Job), Job#{name => Name}, Outbox)).
+    Key = key(Name, Origin, Job),
+    Added = quorate_outbox:put(Key, Job#{name => Name}, Outbox),
+    Place = quorate_outbox:count_in({waiting, Name}, Added),
+    advance(Now, put_off(Now, [{Place, {Key, Job#{name => Name}}}], Added)).
 
 %% @doc Returns whether a job from this timer waits already.
 -spec has_firing(Name :: binary(), origin(), outbox()) -> boolean().
@@ -44,14 +47,18 @@ has_firing(Name, Origin, Outbox) -> quorate_outbox:find(key(Name, Origin, #{}), 
 
 %% @doc Gives each name whose job has ended or given up to the next job, and puts off the others.
 -spec advance(Now :: integer(), outbox() | none) -> outbox() | none.
-advance(Now, Outbox) ->
-    case others(Outbox) of
-        [] ->
-            Outbox;
-        All ->
-            Sorted = lists:sort(fun({_, #{number := A}}, {_, #{number := B}}) -> A =< B end, All),
-            maps:fold(fun(Name, Others, Before) -> advance(Now, Name, Others, Before) end, Outbox,
-                      maps:groups_from_list(fun({_, #{name := Name}}) -> Name end, Sorted))
+advance(Now, Before) ->
+    case quorate_outbox:sum(namesakes, Before) of
+        0 ->
+            Before;
+        _ ->
+            Outbox = lists:foldl(fun(Name, All) -> fill(Now, Name, All) end, Before,
+                                 quorate_outbox_index:vacant(quorate_outbox:index(Before))),
+            Due = quorate_outbox_index:until(behind, Now, quorate_outbox:index(Outbox)),
+            Names = [Name || {_, #{name := Name}} <- quorate_outbox:pairs(Due, Outbox)],
+            put_off(Now, [Place || Name <- lists:usort(Names),
+                                   Place <- lists:enumerate(others({waiting, Name}, Outbox))],
+                    Outbox)
     end.
 
 %% @doc Returns whether an item, or its row in a listing, waits for its namesake.
@@ -60,7 +67,8 @@ is_behind(Job) -> maps:get(reason, Job, none) =:= ?REASON.
 
 %% Internals
 
-others(Outbox) -> [Pair || {_, #{name := _}} = Pair <- quorate_outbox:items(Outbox)].
+others(Class, Outbox) ->
+    quorate_outbox:pairs(quorate_outbox_index:list(Class, quorate_outbox:index(Outbox)), Outbox).
 
 key(Name, {timer, Timer}, _) ->
     {job, <<Name/binary, "timer", (erlang:md5(quorate_untrusted:key(Timer)))/binary>>};
@@ -68,21 +76,15 @@ key(Name, none, #{number := {Epoch, Counter}}) ->
     {job, <<Name/binary, Epoch:64, Counter:64>>}.
 
 %% A job that 0.13 has finished stays where it is, for its callback.
-advance(Now, Name, Others, Outbox) ->
-    {Failed, Waiting} = lists:partition(fun({_, #{at := At}}) -> At =:= failed end,
-                                        [Pair || {_, Job} = Pair <- Others,
-                                                 not is_map_key(result, Job)]),
-    case {quorate_outbox:find({job, Name}, Outbox), Waiting, Failed} of
-        {none, [Next | Rest], _} ->
-            put_off(Now, Rest, promote(Now, Next, Outbox));
-        {none, [], [Next | _]} ->
-            promote(Now, Next, Outbox);
-        {#{at := failed} = Job, [Next | Rest], _} ->
-            Aside = quorate_outbox:put(key(Name, none, Job), Job#{name => Name}, Outbox),
-            put_off(Now, Rest, promote(Now, Next, Aside));
-        _ ->
-            put_off(Now, Waiting, Outbox)
-    end.
+fill(Now, Name, Outbox) ->
+    Index = quorate_outbox:index(Outbox),
+    [Key | _] = [First || Kind <- [waiting, failed],
+                          {_, First} <- [quorate_outbox_index:first({Kind, Name}, Index)]],
+    promote(Now, {Key, quorate_outbox:find(Key, Outbox)},
+            case quorate_outbox:find({job, Name}, Outbox) of
+                none -> Outbox;
+                Failed -> quorate_outbox:put(key(Name, none, Failed), Failed#{name => Name}, Outbox)
+            end).
 
 promote(Now, {Key, Before}, Outbox) ->
     {Name, Job} = maps:take(name, Before),
@@ -94,7 +96,7 @@ promote(Now, {Key, Before}, Outbox) ->
            end,
     quorate_outbox:put({job, Name}, Next, quorate_outbox:remove(Key, Outbox)).
 
-put_off(Now, Waiting, Outbox) ->
+put_off(Now, Places, Outbox) ->
     lists:foldl(fun({Place, {Key, #{at := At} = Job}}, Before)
                       when At =:= queued; is_integer(At), At =< Now ->
                         Pause = pause(Now, Place, Job),
@@ -102,7 +104,7 @@ put_off(Now, Waiting, Outbox) ->
                         quorate_outbox:put(Key, Later, Before);
                    (_, Before) ->
                         Before
-                end, Outbox, lists:enumerate(Waiting)).
+                end, Outbox, Places).
 
 %% The clock of a test would stop at each of these times.
 pause(Now, Place, #{since := Since}) ->

@@ -10,7 +10,7 @@
 
 -export([new/0, async/4, start/4, take/2, died/3, cancel/2, cancel_all/2, close_saved/1]).
 -export([publish/1, find/2, update/2, jobs/1, count/1, exists/2, is_to_cancel/2, has_test_ended/0]).
--export([find_named/2, deadlines/1, start_deferred/1, cancel_deferred/2, is_empty/1]).
+-export([find_named/2, deadlines/1, start_deferred/1, cancel_deferred/2, is_empty/1, job_count/1]).
 
 -export_type([tasks/0]).
 
@@ -18,6 +18,7 @@
                 names = #{} :: #{Name :: term() => pid()},
                 order = gb_trees:empty() :: gb_trees:tree(pos_integer(), Name :: term()),
                 job_count = 0 :: non_neg_integer(),
+                last_named = none :: pos_integer() | none, % see quorate_task_table:put_names/2
                 %% The tasks that wait for a job of their name.
                 deferred = #{} :: #{Name :: term() => {fun(), quorate_server_callback:context()}},
                 %% The runs whose task has ended, and whose kept events are still needed.
@@ -147,11 +148,16 @@ close_saved(#server{tasks = #tasks{ended = Ended} = Tasks} = Server) ->
 publish(#server{id = Id, tasks = #tasks{runs = Runs}} = Server) when map_size(Runs) =:= 0 ->
     ok = (quorate_host:stops()):put_tasks(Id, none),
     Server;
-publish(#server{id = Id, tasks = #tasks{order = Order, job_count = Jobs}} = Server) ->
+publish(#server{id = Id, tasks = #tasks{order = Order, job_count = Jobs} = Tasks} = Server) ->
     {{Oldest, _}, {Newest, _}} = {gb_trees:smallest(Order), gb_trees:largest(Order)},
     ok = (quorate_host:stops()):put_tasks(Id, {Oldest, Newest, Jobs > 0}),
-    ok = quorate_task_table:put_names(Id, Order),
-    Server.
+    case Tasks#tasks.last_named of
+        none ->
+            Last = quorate_task_table:put_names(Id, Order),
+            Server#server{tasks = Tasks#tasks{last_named = Last}};
+        _ ->
+            Server
+    end.
 
 -spec find(Task :: term(), #server{}) -> #run{} | none.
 find(Task, #server{tasks = #tasks{runs = Runs}}) -> maps:get(Task, Runs, none).
@@ -167,6 +173,9 @@ update(#run{task = Task} = Run, #server{tasks = #tasks{runs = Runs} = Tasks} = S
 %% @doc Returns the runs of jobs.
 -spec jobs(#server{}) -> [#run{}].
 jobs(#server{tasks = Tasks}) -> [Run || #run{job = {_, _}} = Run <- maps:values(Tasks#tasks.runs)].
+
+-spec job_count(#server{}) -> non_neg_integer().
+job_count(#server{tasks = #tasks{job_count = Count}}) -> Count.
 
 %% @doc For the clock of a test: returns the number and the deadline of each run.
 -spec deadlines(#server{}) -> [{pos_integer(), integer() | infinity}].
@@ -253,6 +262,10 @@ forget(Pid, #tasks{runs = Runs, names = Names, order = Order, ended = Ended} = T
     Tasks#tasks{runs = Others, names = maps:remove(Name, Names),
                 order = gb_trees:delete(Number, Order),
                 job_count = Tasks#tasks.job_count - jobs_in(Run),
+                last_named = case Tasks#tasks.last_named of
+                                 Last when is_integer(Last), Last < Number -> Last;
+                                 _ -> none
+                             end,
                 ended = case quorate_server_run:task_ended(Run) of
                             closed -> Ended;
                             has_events -> Ended#{Name => Run}

@@ -13,7 +13,7 @@
 
 -include("../quorate_server_process.hrl").
 
--export([open/4, park/4, signal/2, expire/3, is_awaited/3, warn_untaken/3]).
+-export([open/4, park/4, signal/2, expire/2, is_awaited/3, warn_untaken/3]).
 -export([with_jobs/3, job_info/1]).
 
 -export_type([request/0]).
@@ -88,11 +88,11 @@ signal({signal, Name, Signal, Result}, Server) ->
     end.
 
 %% @doc Ends the waits whose deadline has come. That is saved with the job's next attempt.
--spec expire(Now :: integer(), [{quorate_outbox:key(), quorate_outbox:item()}], #server{}) ->
-          #server{}.
-expire(Now, Items, Server) ->
-    Over = [Pair || {_, #{at := awaiting, wait := #{until := Until}}} = Pair <- Items,
-                    Until =< Now],
+-spec expire(Now :: integer(), #server{}) -> #server{}.
+expire(Now, Server) ->
+    Outbox = quorate_server_outbox:get(Server),
+    Over = quorate_outbox:pairs(quorate_outbox_index:until(wait, Now, quorate_outbox:index(Outbox)),
+                                Outbox),
     lists:foldl(fun({Key, Job}, S) -> note_decided(Key, Job, decide(Now, Job), S) end,
                 Server, Over).
 

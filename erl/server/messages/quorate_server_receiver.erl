@@ -79,12 +79,12 @@ knows(Sender, #server{tickets = Tickets} = Server) ->
 %% @doc Begins to ask the senders whose confirmations are overdue.
 -spec check(Now :: integer(), #server{}) -> #server{}.
 check(Now, #server{id = Id} = Server) ->
-    case [Pair || {_, Position} = Pair <- maps:to_list(senders(Server)),
-                  quorate_outbox:check_at(Position) =< Now] of
+    Index = quorate_outbox:index(quorate_server_outbox:get(Server)),
+    case quorate_outbox_index:take(check, Now, {?CHECKED_MAX, #{}}, Index) of
         [] ->
             Server;
         Overdue ->
-            Positions = lists:sublist(Overdue, ?CHECKED_MAX),
+            Positions = [{Sender, position(Sender, Server)} || Sender <- Overdue],
             Asked = [{Sender, last_number(Position)} || {Sender, Position} <- Positions],
             Ask = fun() ->
                 ok = quorate_explore_hooks:take_turn(Id),
@@ -195,16 +195,14 @@ senders(Server) ->
 position(Sender, Server) -> maps:get(Sender, senders(Server), none).
 
 put_position(Sender, Position, Server) ->
-    note(fun(#{senders := All} = Outbox) -> Outbox#{senders := All#{Sender => Position}} end,
-         Server).
+    note(fun(Outbox) -> quorate_outbox:put_position(Sender, Position, Outbox) end, Server).
 
 last_number(Position) ->
     {Number, _} = quorate_outbox:last_taken(Position),
     Number.
 
 forget(Sender, #server{tickets = Tickets} = Server) ->
-    note(fun(#{senders := All} = Outbox) -> Outbox#{senders := maps:remove(Sender, All)} end,
-         Server#server{tickets = maps:remove(Sender, Tickets)}).
+    put_position(Sender, none, Server#server{tickets = maps:remove(Sender, Tickets)}).
 
 check_later(Position) ->
     quorate_outbox:checked(next_check(quorate_outbox:check_count(Position) + 1), Position).
@@ -213,9 +211,8 @@ next_check(Count) ->
     quorate_server_table:now() + min(?CHECK_MS bsl min(Count, 16), ?CHECK_MAX_MS).
 
 is_full({Id, _}, Server) ->
-    Senders = senders(Server),
-    map_size(Senders) >= ?SENDERS_MAX
-        orelse length([Id || {Other, _} <- maps:keys(Senders), Other =:= Id]) >= ?STREAMS_MAX.
+    map_size(senders(Server)) >= ?SENDERS_MAX
+        orelse quorate_outbox:sum({streams, Id}, quorate_server_outbox:get(Server)) >= ?STREAMS_MAX.
 
 %% A sender gets the same ticket again. Otherwise a late copy of an old delivery would replace the
 %% ticket that the sender is using.

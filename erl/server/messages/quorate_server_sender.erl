@@ -136,12 +136,20 @@ waits_for(#server{id = Id} = Server) ->
 %% sender. A receiver that misses this asks later. While a queue has more messages, its receiver is
 %% not told, since the next delivery would then need a new ticket.
 -spec confirm(#server{}) -> #server{}.
+confirm(#server{confirmations = None} = Server) when map_size(None) =:= 0 ->
+    Server;
 confirm(#server{id = Id, epoch = Epoch, confirmations = Planned, data = Data} = Server) ->
     Saved = quorate_server_value:saved_outbox(Data#data.store),
-    Due = [Key || Key <- maps:keys(Planned), quorate_outbox:find(Key, Saved) =:= none],
+    Keys = case Server#server.confirmed of
+               Earlier when Earlier =:= none; Saved =:= none -> maps:keys(Planned);
+               Earlier -> quorate_outbox:changed_keys(Earlier, Saved, [])
+           end,
+    Due = [Key || Key <- Keys, is_map_key(Key, Planned), quorate_outbox:find(Key, Saved) =:= none],
     _ = [erlang:send(Pid, {?OUTBOX, {confirm, {Id, Stream}, Epoch, Last}}, [noconnect, nosuspend])
          || {send, _, Stream} = Key <- Due, {Pid, Last} <- [map_get(Key, Planned)]],
-    Server#server{confirmations = maps:without(Due, Planned)}.
+    Left = maps:without(Due, Planned),
+    Server#server{confirmations = Left,
+                  confirmed = case map_size(Left) of 0 -> none; _ -> Saved end}.
 
 %% @doc Returns whether no receiver has yet to be told that its messages were removed.
 -spec has_confirmed(#server{}) -> boolean().
@@ -192,7 +200,12 @@ takes_back(Server) ->
 %% Each write of a receiver contains its positions for all senders. So if it has many, the sender
 %% saves and confirms at once, and doesn't wait for a write that happens anyway.
 plan_confirmation(Key, #{pid := Pid, last := Last} = Receipt, Before) ->
-    Server = Before#server{confirmations = (Before#server.confirmations)#{Key => {Pid, Last}}},
+    #server{confirmations = Planned, confirmed = Seen} = Before,
+    Server = Before#server{confirmations = Planned#{Key => {Pid, Last}},
+                           confirmed = case quorate_outbox:find(Key, Seen) of
+                                           none -> none; % so its removal would be no change
+                                           _ -> Seen
+                                       end},
     case Receipt of
         #{crowded := true} -> save_now(Server);
         #{} -> Server

@@ -7,15 +7,16 @@
 %% when a job is cancelled, or a write is refused. Waiting doesn't keep the server awake.
 %%
 %% Each step of the outbox calls admit/3, which requests the missing permits and releases those that
-%% no item needs any more. The limiter's answer comes as a message (event/3), and the next step
-%% starts the work. A permit is released when its attempt ends. The projection has the key
-%% `project', and a job that waits is in the state `queued'.
+%% no item needs any more, for the items that have changed since its last call. The limiter's answer
+%% comes as a message (event/3), and the next step starts the work. A permit is released when its
+%% attempt ends. The projection has the key `project', and a job that waits is in the state
+%% `queued'.
 -module(quorate_server_permits).
 
 -include("../quorate_server_process.hrl").
 -include("quorate_server_outbox.hrl").
 
--export([admit/3, admit_no_job/3, event/3, use/3, release/2, release_unused/1, stop/1]).
+-export([new/0, admit/3, admit_no_job/3, event/3, use/3, release/2, release_unused/1, stop/1]).
 
 -export_type([permits/0]).
 
@@ -30,12 +31,20 @@
                  job :: {quorate_outbox:serial(), Limit :: term()} | none,
                  status = waiting :: waiting | granted | reserved | used}).
 
--type permits() :: #{quorate_outbox:key() => #permit{}}.
+-record(permits, {all = #{} :: #{quorate_outbox:key() => #permit{}},
+                  tickets = #{} :: #{pos_integer() => quorate_outbox:key()},
+                  granted = #{} :: #{quorate_outbox:key() => true}, % and not used
+                  seen = none :: quorate_outbox:outbox() | none}). % by the last admit/3
+
+-opaque permits() :: #permits{}.
 -type pair() :: {quorate_outbox:key(), quorate_outbox:item()}.
 
 -define(PAUSE_MAX_MS, 60000).
 %% Characters of a job's name in a request.
 -define(NAME_MAX, 60).
+
+-spec new() -> permits().
+new() -> #permits{}.
 
 %% @doc Takes the jobs, results and projection that are due, and returns those that may start now,
 %% with the jobs whose permits have come. Asks for permits for the others.
@@ -43,29 +52,44 @@
 admit(Now, Due, Before) ->
     {Limited, Free} = lists:partition(fun needs_permit/1, Due),
     Queued = lists:foldl(fun(Pair, S) -> queue(Now, Pair, S) end, Before, Limited),
-    admit(Now, Free, [Pair || {project, _} = Pair <- Limited]
-                         ++ quorate_outbox:queued(quorate_server_outbox:get(Queued)), Queued).
+    #server{permits = #permits{all = All, seen = Seen} = Permits} = Queued,
+    Outbox = quorate_server_outbox:get(Queued),
+    case Limited =:= [] andalso map_size(All) + quorate_outbox:count_in(queued, Outbox) =:= 0 of
+        true when Seen =:= none ->
+            {Free, Queued};
+        true ->
+            {Free, Queued#server{permits = new()}};
+        false ->
+            Changed = quorate_outbox:changed_keys(Seen, Outbox, [queued]),
+            Projection = [Pair || {project, _} = Pair <- Limited],
+            Suspects = case Seen of none -> maps:keys(All); _ -> [project | Changed] end,
+            Server = follow(Now, Suspects, Projection ++ queued(Changed, Outbox),
+                            Queued#server{permits = Permits#permits{seen = Outbox}}),
+            Granted = maps:keys((Server#server.permits)#permits.granted),
+            {Free ++ granted(Projection, Server) ++ queued(Granted, Outbox), Server}
+    end.
 
 %% @doc As {@link admit/3} for a server that is to stop. Its waiting jobs give their permits back.
 -spec admit_no_job(Now :: integer(), Due :: [pair()], #server{}) -> {[pair()], #server{}}.
-admit_no_job(Now, Due, Server) ->
-    admit(Now, [Pair || {_, #{result := _}} = Pair <- Due], [Pair || {project, _} = Pair <- Due],
-          Server).
+admit_no_job(Now, Due, Before) ->
+    Projection = [Pair || {project, _} = Pair <- Due],
+    Server = follow_only(Now, Projection, Before),
+    {[Pair || {_, #{result := _}} = Pair <- Due] ++ granted(Projection, Server), Server}.
 
 %% @doc Takes an event of a request. `Ticket' is the number of that request, unrelated to the
 %% tickets of messages. `waits': the wait is normal. `obstacle': why it may not end, for the health
 %% checks. `rule': what holds a job back, for listings.
 -spec event(Ticket :: term(), quorate_permit:event(), #server{}) -> #server{}.
-event(Ticket, Event, #server{permits = Permits} = Server) ->
-    case [Found || {_, #permit{ticket = Own}} = Found <- maps:to_list(Permits), Own =:= Ticket] of
-        [{Key, Permit}] -> event(Event, Key, Permit, Server);
-        [] -> Server
+event(Ticket, Event, #server{permits = #permits{all = All, tickets = Tickets}} = Server) ->
+    case Tickets of
+        #{Ticket := Key} -> event(Event, Key, map_get(Key, All), Server);
+        #{} -> Server
     end.
 
 %% @doc Notes that the run of a job begins, which is what a rate counts.
 -spec use(quorate_outbox:key(), quorate_outbox:item(), #server{}) -> #server{}.
-use(Key, Item, #server{permits = Permits} = Server) ->
-    case Permits of
+use(Key, Item, #server{permits = #permits{all = All}} = Server) ->
+    case All of
         #{Key := #permit{status = Status, handle = Handle} = Permit} when is_map_key(limit, Item) ->
             ok = case Status of
                      reserved -> (quorate_host:permits()):report_start(Handle);
@@ -78,24 +102,27 @@ use(Key, Item, #server{permits = Permits} = Server) ->
 
 %% @doc Releases the permit of an item, if it has one.
 -spec release(quorate_outbox:key(), #server{}) -> #server{}.
-release(Key, #server{permits = Permits} = Server) ->
-    case Permits of
-        #{Key := #permit{handle = Handle}} ->
+release(Key, #server{permits = #permits{all = All, tickets = Tickets} = Permits} = Server) ->
+    case All of
+        #{Key := #permit{handle = Handle, ticket = Ticket}} ->
             ok = (quorate_host:permits()):release(Handle),
-            put_permits(maps:remove(Key, Permits), Server);
+            put_permits(Permits#permits{all = maps:remove(Key, All),
+                                        tickets = maps:remove(Ticket, Tickets),
+                                        granted = maps:remove(Key, Permits#permits.granted)},
+                        Server);
         #{} ->
             Server
     end.
 
 %% @doc Releases the permits of all work that doesn't run, since the server can start none for now.
 -spec release_unused(#server{}) -> #server{}.
-release_unused(Server) -> release_stale([], Server).
+release_unused(Server) -> follow_only(0, [], Server).
 
 %% @doc Runs when the server stops. A projection that waits for a permit is still due, and would
 %% wake the server at once. So it is postponed by about as long as it has waited. A job needs no
 %% such pause: it keeps its place in the limiter, which wakes the server.
 -spec stop(#server{}) -> #server{}.
-stop(#server{permits = #{project := _}} = Server) ->
+stop(#server{permits = #permits{all = #{project := _}}} = Server) ->
     Now = quorate_server_table:now(),
     update(project, fun(#{queued_at := At} = Mark) ->
                             Pause = quorate_outbox:shortened(min(max(0, Now - At), ?PAUSE_MAX_MS)),
@@ -108,12 +135,33 @@ stop(Server) ->
 
 %% Internals
 
-admit(_, Free, [], #server{permits = Permits} = Server) when map_size(Permits) =:= 0 ->
-    {Free, Server};
-admit(Now, Free, Waiting, Before) ->
-    Server = lists:foldl(fun(Pair, S) -> request(Now, Pair, S) end, release_stale(Waiting, Before),
-                         Waiting),
-    {Free ++ [Pair || {Key, _} = Pair <- Waiting, is_granted(Key, Server)], Server}.
+%% Of the permits with these keys, keeps only those of work that is in `Waiting' or is running. Then
+%% requests the permits that `Waiting' lacks.
+follow(Now, Keys, Waiting, #server{permits = #permits{all = All}} = Before) ->
+    Waits = maps:from_list(Waiting),
+    Review = fun(Key, Permit, S) ->
+                     case is_current(Key, Permit, S)
+                         andalso (is_map_key(Key, Waits) orelse is_running(Key, S)) of
+                         true -> S;
+                         false -> release(Key, S)
+                     end
+             end,
+    lists:foldl(fun(Pair, S) -> request(Now, Pair, S) end,
+                maps:fold(Review, Before, maps:with(Keys, All)), Waiting).
+
+%% The next admit/3 has to look at all items.
+follow_only(Now, Waiting, #server{permits = #permits{all = All} = Permits} = Server) ->
+    follow(Now, maps:keys(All), Waiting, Server#server{permits = Permits#permits{seen = none}}).
+
+%% Returns those of these jobs that wait for their limits, the oldest first.
+queued(Keys, Outbox) ->
+    Jobs = [{Number, {Key, Job}}
+            || Key <- Keys,
+               #{at := queued, number := Number} = Job <- [quorate_outbox:find(Key, Outbox)]],
+    [Pair || {_, Pair} <- lists:keysort(1, Jobs)].
+
+granted(Pairs, #server{permits = #permits{granted = Granted}}) ->
+    [Pair || {Key, _} = Pair <- Pairs, is_map_key(Key, Granted)].
 
 needs_permit({project, _}) -> true;
 needs_permit({_, Item}) -> is_map_key(limit, Item) andalso not is_map_key(result, Item).
@@ -122,20 +170,6 @@ queue(_, {project, _}, Server) ->
     Server;
 queue(Now, {Key, _}, Server) ->
     update(Key, fun(Job) -> quorate_server_job_states:move(queue, Now, Job) end, Server).
-
-is_granted(Key, #server{permits = Permits}) ->
-    (map_get(Key, Permits))#permit.status =/= waiting.
-
-%% Keeps only the permits of work that is in `Waiting', or is running.
-release_stale(Waiting, #server{permits = Permits} = Server) ->
-    Waits = maps:from_list(Waiting),
-    maps:fold(fun(Key, Permit, S) ->
-                      case is_current(Key, Permit, S)
-                          andalso (is_map_key(Key, Waits) orelse is_running(Key, S)) of
-                          true -> S;
-                          false -> release(Key, S)
-                      end
-              end, Server, Permits).
 
 %% A job that replaces a job with the same limit takes its permit over, unless that was used.
 is_current(project, _, _) ->
@@ -155,7 +189,7 @@ is_running(project, #server{attempts = #attempts{running = Running}}) ->
 is_running(Key, Server) ->
     quorate_server_job_states:state(quorate_server_outbox:find(Key, Server)) =:= running.
 
-request(_, {Key, _}, #server{permits = Permits} = Server) when is_map_key(Key, Permits) ->
+request(_, {Key, _}, #server{permits = #permits{all = All}} = Server) when is_map_key(Key, All) ->
     Server;
 request(Now, {Key, Item}, #server{id = Id, arguments = #{scope := Scope}} = Server) ->
     {For, Tenant} = purpose(Key, Item, Server),
@@ -204,7 +238,14 @@ event({rule, Rule, Ms}, Key, _, Server) ->
 event({obstacle, Text}, Key, _, Server) ->
     update(Key, fun(Item) -> Item#{obstacle => Text} end, Server).
 
-put_permit(Key, Permit, Server) -> put_permits((Server#server.permits)#{Key => Permit}, Server).
+put_permit(Key, #permit{ticket = Ticket, status = Status} = Permit, Server) ->
+    #permits{all = All, tickets = Tickets, granted = Before} = Permits = Server#server.permits,
+    Granted = case Status =:= granted orelse Status =:= reserved of
+                  true -> Before#{Key => true};
+                  false -> maps:remove(Key, Before)
+              end,
+    put_permits(Permits#permits{all = All#{Key => Permit}, tickets = Tickets#{Ticket => Key},
+                                granted = Granted}, Server).
 
 %% `seen = none' makes quorate_server_scheduler look at the outbox again.
 put_permits(Permits, #server{attempts = Attempts} = Server) ->

@@ -199,13 +199,13 @@ save(Before) ->
 start_due(Now, Run, #server{attempts = #attempts{running = Running}} = Before) ->
     Busy = maps:from_list(maps:values(Running)),
     #{} = Outbox = quorate_server_outbox:get(Before),
-    {Queues, Due} =
-        lists:partition(fun({_, Item}) -> is_map_key(to, Item) andalso not is_map_key(result, Item)
-                        end, [Pair || {Key, _} = Pair <- quorate_outbox:due(Now, Outbox),
-                                      not is_map_key(Key, Busy)]),
-    Sending = lists:foldl(fun quorate_server_sender:start/2,
-                          quorate_server_sender:confirm(Before),
-                          lists:sublist(Queues, max(0, ?DELIVERIES_MAX - map_size(Running)))),
+    Index = quorate_outbox:index(Outbox),
+    Queues = quorate_outbox_index:take(delivery, Now, {?DELIVERIES_MAX - map_size(Running), Busy},
+                                       Index),
+    Due = quorate_outbox:pairs([Key || Key <- quorate_outbox_index:until(due, Now, Index),
+                                       not is_map_key(Key, Busy)], Outbox),
+    Sending = lists:foldl(fun quorate_server_sender:start/2, quorate_server_sender:confirm(Before),
+                          quorate_outbox:pairs(Queues, Outbox)),
     Checking = case is_map_key(senders, Busy) of
                    true -> Sending;
                    false -> quorate_server_receiver:check(Now, Sending)
@@ -268,11 +268,18 @@ must_be_saved({{job, _}, #{attempts := Attempts, max := Max}}) -> Attempts > 1 o
 must_be_saved(_) -> false.
 
 save_if(true, Server) -> save(Server);
-save_if(false, #server{options = #{timeline := true}} = Server) -> {ok, save_for_timeline(Server)};
+save_if(false, #server{options = #{timeline := true}} = Server) -> {ok, add_to_timeline(Server)};
 save_if(false, Server) -> {ok, Server}.
 
-%% Without this write a success would look like a cancellation. If the results don't fit beside the
-%% state, their callbacks run anyway, and the timeline shows a gap.
+%% Without a version that has its result, a success would look like a cancellation.
+add_to_timeline(#server{data = #data{store = Before, requests = Requests}} = Server) ->
+    case quorate_server_value:stage(Requests, Before) of
+        {ok, Store} -> quorate_server_batch:note_store(Store, Server);
+        error -> save_for_timeline(Server)
+    end.
+
+%% If the results don't fit beside the state, their callbacks run anyway, and the timeline shows a
+%% gap.
 save_for_timeline(Before) ->
     case quorate_server_actions:commit(quorate_server_batch:open_optional(Before)) of
         {ok, Server} -> Server;
@@ -292,8 +299,9 @@ correct_or_wait(Now, Outbox, Server) ->
                                                                       Server))
     end.
 
-wait(Now, Outbox, #server{attempts = Attempts, options = Options} = Server) ->
-    ok = quorate_server_health:outbox(Now, Outbox, Server),
+wait(Now, Outbox, #server{attempts = Attempts, options = Options} = Before) ->
+    ok = quorate_server_health:outbox(Now, Outbox, Before),
+    {HungAt, Server} = quorate_server_jobs:report_hung(Before),
     Look = case Options of
                #{sleep_after := infinity} -> ?LOOK_MS;
                #{sleep_after := Ms} -> 2 * Ms + ?LOOK_MS
@@ -302,7 +310,7 @@ wait(Now, Outbox, #server{attempts = Attempts, options = Options} = Server) ->
                 infinity -> none;
                 At -> quorate_deadline:in(real_ms(At - Now, Look))
             end,
-    Next = [DueAt, Attempts#attempts.save_at, quorate_server_jobs:report_hung(Server)],
+    Next = [DueAt, Attempts#attempts.save_at, HungAt],
     Armed = case lists:filter(fun erlang:is_integer/1, Next) of
                 [] -> disarm(Attempts);
                 Times -> arm(lists:min(Times), Attempts)

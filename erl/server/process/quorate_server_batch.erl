@@ -24,7 +24,7 @@
 -export([reply/3, release/3, take_replies/1, exit_reason/1]).
 
 %% Inlined, because every write runs them.
--compile({inline, [change/2, write/1, publish_empty/3]}).
+-compile({inline, [change/2, write/1, publish_empty/3, tell_test/1]}).
 
 %% @doc Begins a batch, unless one is open.
 -spec open(#server{}) -> #server{}.
@@ -214,7 +214,7 @@ commit(#server{batch = #batch{before = Before, replies = Replies}, data = Data} 
     case write(Server) of
         {ok, Store} ->
             ok = publish_empty(Id, Before#data.store, Store),
-            ok = quorate_explore_hooks:saved(),
+            ok = tell_test(Server),
             ok = quorate_server_feed:committed(Store, Server),
             ok = send_oldest_first(Replies),
             Requests = quorate_server_requests:saved(Data#data.requests),
@@ -230,6 +230,12 @@ commit(#server{batch = #batch{before = Before, replies = Replies}, data = Data} 
         {unknown, Reason} ->
             {{error, Reason}, unknown}
     end.
+
+tell_test(#server{arguments = #{scope := <<>>}}) ->
+    ok;
+tell_test(#server{id = Id, arguments = #{scope := Scope}}) ->
+    ok = quorate_server_table:touch(Scope, Id),
+    quorate_explore_hooks:saved().
 
 publish_empty(Id, Before, Store) ->
     IsEmpty = quorate_server_value:is_empty(Store),

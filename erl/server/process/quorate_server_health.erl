@@ -30,11 +30,6 @@
 -define(FULL, '$quorate_full_outbox').
 -define(FULL_LOGGED, '$quorate_full_outbox_logged').
 -define(LOG_MS, 60000).
-%% For each queue of messages, the oldest first: a monotonic time, and its last message then. The
-%% stored messages have no time.
--define(MARKS, '$quorate_message_marks').
-%% Within the time after which a message is late.
--define(MARKS_MAX, 24).
 
 %% @doc Notes why a timer has failed.
 -spec timer_failed(Reason :: term()) -> ok.
@@ -74,9 +69,9 @@ waits(When, #server{id = Id, data = #data{store = Store}, is_deleted = IsDeleted
         undefined when When =:= again ->
             ok;
         Known ->
-            Timers = quorate_timers:list(quorate_server_value:timers(Store)),
+            Failures = quorate_timer_set:failures(quorate_server_value:timer_set(Store)),
             Reason = case Known of undefined -> earlier; _ -> Known end,
-            case lists:max([0 | [Failures || #{failures := Failures} <- Timers]]) of
+            case lists:max([0 | maps:values(Failures)]) of
                 0 -> _ = erase(?TIMER), tell(timer, undefined, Id);
                 Few when Few < ?FAILURES_MIN -> _ = put(?TIMER, Reason), tell(timer, undefined, Id);
                 _ -> _ = put(?TIMER, Reason), tell(timer, Reason, Id)
@@ -103,18 +98,21 @@ horizon(#server{id = Id, data = #data{requests = Requests}}) ->
 %% @doc Looks at the outbox after a change.
 -spec outbox(Now :: integer(), quorate_outbox:outbox(), #server{}) -> ok.
 outbox(Now, Outbox, #server{id = Id, module = Module}) ->
-    Items = quorate_outbox:items(Outbox),
-    ok = tell(late_message, late_message(Items, Module), Id),
-    Problems = maps:from_list([Found || {Key, Item} <- Items, Found <- problem(Now, Key, Item)]
+    Index = quorate_outbox:index(Outbox),
+    Keys = [project | [Key || {_, Key} <- [quorate_outbox_index:last(held, Index),
+                                           quorate_outbox_index:last(troubled, Index)]]],
+    Find = fun(Key) -> quorate_outbox:find(Key, Outbox) end,
+    ok = tell(late_message, late_message(Outbox, Module), Id),
+    Problems = maps:from_list([Found || Key <- Keys, Found <- problem(Now, Key, Find(Key))]
                               ++ still_full(Outbox)),
     case is_map_key(held, Problems) andalso get({?MODULE, held}) =:= undefined of
-        true -> warn_held(quorate_outbox:count([Item || {_, #{at := held} = Item} <- Items]), Id);
+        true -> warn_held(quorate_outbox:sum(held, Outbox), Id);
         false -> ok
     end,
-    Counts = [Count || {_, #{replaced := Count, at := At}} <- Items, At =/= failed],
-    ok = case {Counts, get(?REPLACED)} of
-             {[], []} -> ok;
-             _ -> replaced(jobs, lists:max([0 | Counts]) >= ?REPLACED_MIN, Id)
+    ok = case {quorate_outbox_index:last(replaced, Index), get(?REPLACED)} of
+             {none, []} -> ok;
+             {none, _} -> replaced(jobs, false, Id);
+             {{Count, _}, _} -> replaced(jobs, Count >= ?REPLACED_MIN, Id)
          end,
     ok = tell(work, maps:get(work, Problems, undefined), Id),
     ok = tell(held, maps:get(held, Problems, undefined), Id),
@@ -130,14 +128,13 @@ outbox_refused(Reason, Id) ->
 -spec outbox_full(quorate_outbox:outbox(), {count | bytes, Used :: non_neg_integer()},
                   quorate:id()) -> ok.
 outbox_full(Outbox, {Unit, Used}, Id) ->
-    Items = quorate_outbox:items(Outbox),
-    case get(?FULL) =:= undefined andalso 2 * stuck(Unit, Items) >= Used of
+    case get(?FULL) =:= undefined andalso 2 * stuck(Unit, Outbox) >= Used of
         true ->
-            Jobs = length([Job || {_, #{at := failed} = Job} <- Items]),
+            Jobs = quorate_outbox:sum(failed, Outbox),
             Text = iolist_to_binary(io_lib:format("outbox full of ~b failed jobs and ~b untaken "
-                                                  "signals", [Jobs, stuck(count, Items) - Jobs])),
+                                                  "signals", [Jobs, stuck(count, Outbox) - Jobs])),
             ok = log_full(Text, Id),
-            _ = put(?FULL, {{quorate_outbox:usage(Outbox), stuck(count, Items)}, Text}),
+            _ = put(?FULL, {{quorate_outbox:usage(Outbox), stuck(count, Outbox)}, Text}),
             tell(work, Text, Id);
         false ->
             ok
@@ -204,28 +201,15 @@ firings_dropped(Jobs, #server{id = Id, module = Module}) ->
 
 %% Internals
 
-late_message(Items, Module) ->
-    Now = quorate_deadline:now_ms(),
-    LateMs = quorate_health_config:late_ms(),
-    Before = case get(?MARKS) of undefined -> #{}; Known -> Known end,
-    Marks = [{Key, marks(Now, LateMs, Queue, maps:get(Key, Before, []))}
-             || {{send, _, _} = Key, #{at := At} = Queue} <- Items, At =/= held],
-    _ = put(?MARKS, maps:from_list(Marks)),
-    case [Receiver || {{send, Receiver, _}, [{Oldest, _} | _]} <- Marks, Now - Oldest >= LateMs,
-                      not quorate_health_config:accepts(Module, message)] of
-        [] -> undefined;
-        [Receiver | _] -> <<"a message to \"", (short(Receiver))/binary, "\" waits">>
-    end.
-
-%% A mark stays for as long as one of its messages is in the queue.
-marks(Now, LateMs, #{messages := Messages} = Queue, Before) ->
-    First = quorate_outbox:message_number(quorate_outbox:first_message(Queue)),
-    Last = quorate_outbox:message_number(lists:last(Messages)),
-    case lists:reverse(lists:dropwhile(fun({_, Number}) -> Number < First end, Before)) of
-        [{At, Number} | _] = Kept when Number =:= Last; Now - At < LateMs div ?MARKS_MAX ->
-            lists:reverse(Kept);
-        Kept ->
-            lists:reverse(Kept, [{Now, Last}])
+late_message(Outbox, Module) ->
+    case quorate_server_late_messages:find(Outbox) of
+        {ok, Receiver} ->
+            case quorate_health_config:accepts(Module, message) of
+                true -> undefined;
+                false -> <<"a message to \"", (short(Receiver))/binary, "\" waits">>
+            end;
+        none ->
+            undefined
     end.
 
 short(Receiver) -> binary_part(Receiver, 0, min(byte_size(Receiver), ?RECEIVER_MAX)).
@@ -251,19 +235,17 @@ still_full(Outbox) ->
         undefined ->
             [];
         {{Count, Stuck}, Text} ->
-            case quorate_outbox:usage(Outbox) >= Count
-                andalso stuck(count, quorate_outbox:items(Outbox)) >= Stuck of
+            case quorate_outbox:usage(Outbox) >= Count andalso stuck(count, Outbox) >= Stuck of
                 true -> [{work, Text}];
                 false -> _ = erase(?FULL), []
             end
     end.
 
-stuck(Unit, Items) -> lists:sum([stuck_in(Unit, Item) || {_, Item} <- Items]).
+stuck(count, Outbox) -> quorate_outbox:sum(failed, Outbox) + quorate_outbox:sum(signals, Outbox);
+stuck(bytes, Outbox) -> lists:sum([stuck_bytes(Item) || {_, Item} <- quorate_outbox:items(Outbox)]).
 
-stuck_in(count, #{at := failed} = Job) -> 1 + quorate_outbox:signal_count(Job);
-stuck_in(count, Item) -> quorate_outbox:signal_count(Item);
-stuck_in(bytes, #{at := failed} = Job) -> erlang:external_size(Job);
-stuck_in(bytes, Item) -> iolist_size(maps:values(maps:get(signals, Item, #{}))).
+stuck_bytes(#{at := failed} = Job) -> erlang:external_size(Job);
+stuck_bytes(Item) -> iolist_size(maps:values(maps:get(signals, Item, #{}))).
 
 replaced(Work, IsReplaced, Id) ->
     Others = lists:delete(Work, case get(?REPLACED) of undefined -> []; Known -> Known end),

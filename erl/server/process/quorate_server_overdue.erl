@@ -19,10 +19,12 @@
 -spec save_names(#server{}) -> #server{}.
 save_names(#server{timers_held = 0} = Server) ->
     Server;
-save_names(#server{data = #data{store = Store}} = Server) ->
-    Timers = quorate_server_value:timers(Store),
-    Keys = [quorate_untrusted:key(Name) || {Name, Timer} <- maps:to_list(Timers),
-                                           is_overdue(Name, Timer, Server)],
+save_names(#server{timers_held = Cutoff, data = #data{store = Store}} = Server) ->
+    Set = quorate_server_value:timer_set(Store),
+    Failing = maps:with(maps:keys(quorate_timer_set:failures(Set)), quorate_timer_set:timers(Set)),
+    Keys = [quorate_untrusted:key(Name)
+            || {Name, Timer} <- quorate_timer_set:due(Cutoff, Set) ++ maps:to_list(Failing),
+               is_overdue(Name, Timer, Server)],
     Names = maps:from_keys(Keys, true),
     case maps:without(maps:keys(names(Server)), Names) of
         None when None =:= #{} -> put_names(Names, Server);

@@ -125,7 +125,8 @@ fire(Rounds, Ring, Before) ->
     end.
 
 count_due(#server{data = #data{store = Store}}) ->
-    length(quorate_timers:due(quorate_server_table:now(), quorate_server_value:timers(Store))).
+    Timers = quorate_server_value:timer_set(Store),
+    length(quorate_timer_set:due(quorate_server_table:now(), Timers)).
 
 %% The server starts even if this fails. After `store_unavailable' the log has the change.
 set(Id, Mark) ->

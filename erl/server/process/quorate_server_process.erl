@@ -33,7 +33,7 @@
 
 %% Inlined, because every call runs them.
 -compile({inline, [is_full/1, unless_late/4, call/4, run/4, hibernate_after/2, next_for_batch/1,
-                   idle/1]}).
+                   idle/1, busy/2]}).
 
 -define(BATCH_MS, 10).
 -define(TIMERS_MAX, 64).
@@ -66,6 +66,7 @@ init(Parent, #{module := Module, key := Key, scope := Scope} = Arguments, Contex
                  must_write = Start =:= restarted},
     {ok, Defaults} = quorate_server_options:check(#{}),
     ok = (quorate_host:watchers()):started(Id),
+    ok = quorate_server_table:touch(Scope, Id),
     ok = proc_lib:init_ack({ok, self()}),
     Now = quorate_deadline:now_ms(),
     Server = #server{parent = Parent, id = Id, epoch = Epoch, arguments = Arguments,
@@ -73,6 +74,7 @@ init(Parent, #{module := Module, key := Key, scope := Scope} = Arguments, Contex
                      timers_held = maps:get(timers_held, Context, 0),
                      module = Module, options = Defaults, data = Data,
                      attempts = quorate_server_outbox:new(), tasks = quorate_server_tasks:new(),
+                     permits = quorate_server_permits:new(),
                      is_deleted = quorate_server_value:awaits_removal(Store),
                      started_at = Now, used_at = Now},
     case Context of
@@ -149,13 +151,22 @@ await_message(#server{options = #{sleep_after := SleepAfter}} = Before) ->
         false -> ok
     end,
     receive
-        Message -> ok = quorate_server_use:busy(), loop(handle(Message, Server))
+        Message -> ok = busy(Message, Server), loop(handle(Message, Server))
     after case HasRung of true -> 1; false -> hibernate_after(SleepAfter, Server) end ->
         case HasRung of
-            true -> ok = quorate_server_use:busy(), loop(ring(Server));
+            true -> ok = busy(?ALARM, Server), loop(ring(Server));
             false -> proc_lib:hibernate(?MODULE, loop, [Server])
         end
     end.
+
+%% The clock of a test looks again at a server that has taken any message but the clock's own.
+busy(_, #server{arguments = #{scope := <<>>}}) ->
+    quorate_server_use:busy();
+busy({'$gen_call', _, {?REQUEST, Body, _}}, _) when Body =:= runs; element(1, Body) =:= clock ->
+    quorate_server_use:busy();
+busy(_, #server{id = Id, arguments = #{scope := Scope}}) ->
+    ok = quorate_server_table:touch(Scope, Id),
+    quorate_server_use:busy().
 
 %% In an explored test, what shares a write must not depend on the time.
 next_for_batch(#batch{count = Count, began = Began}) ->

@@ -6,11 +6,21 @@
 %% The clock stops at each timer on the way. So timers fire in their order, and the timers that
 %% their callbacks set fire too. With `await_jobs' it also stops at the timeouts of jobs, and waits
 %% for running work before it moves.
+%%
+%% It looks at all servers at the beginning and at the end, and in between only at those that have
+%% done something (quorate_server_table:take_touched/1).
 -module(quorate_server_clock).
 
 -include("../quorate_server.hrl").
 
 -export([advance/1, await_tasks/1, share/2]).
+
+-record(clock, {scope :: binary(),
+                target :: non_neg_integer(), % an offset
+                %% When each server's next timer or timeout is due, and the same in their order.
+                times = #{} :: #{quorate:id() => integer()},
+                order = gb_sets:empty() :: gb_sets:set({integer(), quorate:id()}),
+                slow = [] :: [{quorate:id(), tuple()}]}). % work that has used up its wait
 
 -define(PAGE, 1000).
 -define(CALL_MS, 15000).
@@ -28,7 +38,8 @@ advance(Ms) when is_integer(Ms), Ms >= 0 ->
         Scope ->
             %% A delay is rounded up by a millisecond.
             Rounding = case quorate_server_table:is_manual() of true -> 0; false -> 1 end,
-            try step(Scope, quorate_server_table:offset() + Ms + Rounding, [])
+            Target = quorate_server_table:offset() + Ms + Rounding,
+            try step(all, #clock{scope = Scope, target = Target})
             catch throw:{error, Reason} -> {error, Reason}
             end
     end.
@@ -112,42 +123,69 @@ end_pauses(Id, Paused) ->
         [] -> false
     end.
 
-%% Moves the clock to the earliest timer, has its server fire it, and repeats that up to the offset
-%% `Target'. `Ahead' is the offset at which a timer is due. `Slow' is the work that has already
-%% used up its wait.
-step(Scope, Target, Slow) ->
-    Before = servers(Scope),
-    ok = tell([Id || #{id := Id, status := Status} <- Before, Status =/= sleeping]),
+%% Looks at these servers and the touched ones, moves the clock to the earliest timer, has its
+%% server fire it, and repeats that up to the target.
+step(Ids, #clock{scope = Scope, target = Target} = Before) ->
+    Seen = look(Ids, Scope),
+    ok = tell(lists:sort([Id || #{id := Id, status := Status} <- maps:values(Seen),
+                                Status =/= sleeping])),
     {Servers, Left} =
         case quorate_server_table:has_flag(await_jobs) of
-            true -> await_jobs(Scope, Slow, none, quorate_deadline:in(?AWAIT_JOBS_MS));
-            false -> {Before, []}
+            true -> await_jobs(maps:keys(Seen), Before, none, quorate_deadline:in(?AWAIT_JOBS_MS));
+            false -> {Seen, []}
         end,
-    Times = [{At, Id} || #{id := Id} <- Servers, #{at := At} <- timers(Id)]
-        ++ [{At, Id} || {Id, {run, _, At}} <- Left, is_integer(At)],
+    Note = fun(Id, _, Clock) ->
+        Timeouts = [At || {Own, {run, _, At}} <- Left, Own =:= Id],
+        put_time(Id, lists:min([infinity | Timeouts] ++ [At || #{at := At} <- timers(Id)]), Clock)
+    end,
+    #clock{order = Order} = Clock = maps:fold(Note, Before#clock{slow = Left}, Servers),
     Offset = quorate_server_table:offset(),
     Now = quorate_server_table:now() - Offset,
-    case lists:sort([{At - Now, Id} || {At, Id} <- Times]) of
-        [{Ahead, Id} | _] when Ahead =< Target ->
-            ok = set(Scope, max(Offset, Ahead)),
+    case gb_sets:next(gb_sets:iterator(Order)) of
+        {{At, Id}, _} when At - Now =< Target ->
+            ok = set(Scope, max(Offset, At - Now)),
             ok = tell([Id]),
-            step(Scope, Target, Left);
+            step([Id | [Working || {Working, _} <- Left]], Clock);
         _ when Offset < Target ->
             ok = set(Scope, Target),
-            step(Scope, Target, Left);
+            step(all, Clock);
         _ ->
             ok
     end.
 
+put_time(Id, At, #clock{times = Times, order = Before} = Clock) ->
+    Order = gb_sets:delete_any({maps:get(Id, Times, infinity), Id}, Before),
+    case At of
+        infinity -> Clock#clock{times = maps:remove(Id, Times), order = Order};
+        _ -> Clock#clock{times = Times#{Id => At}, order = gb_sets:insert({At, Id}, Order)}
+    end.
+
+%% Returns the rows of these servers and of the touched ones. A deleted server counts as sleeping.
+look(Ids, Scope) ->
+    Answers = quorate_remote:multicall(nodes(), quorate_server_table, take_touched, [Scope],
+                                       ?CALL_MS),
+    Touched = quorate_server_table:take_touched(Scope) ++ [Id || {ok, Some} <- Answers, Id <- Some],
+    case Ids of
+        all -> maps:from_list([{Id, Row} || #{id := Id} = Row <- servers(Scope)]);
+        _ -> maps:from_list([{Id, server(Id)} || Id <- lists:usort(Ids ++ Touched)])
+    end.
+
+server(Id) ->
+    case quorate_client:sandbox(Id, #{}) of
+        {ok, Row} -> Row;
+        {error, not_found} -> #{id => Id, status => sleeping};
+        {error, Reason} -> throw({error, Reason})
+    end.
+
 %% Returns the servers, and the work that is still under way. As in await_tasks/3, two passes have
 %% to agree. Pauses are left to the clock.
-await_jobs(Scope, Slow, Before, Until) ->
-    Servers = servers(Scope),
-    Now = [{Id, Each} || #{id := Id} = Server <- Servers, Each <- progress(Server)],
+await_jobs(Ids, #clock{scope = Scope, slow = Slow} = Clock, Before, Until) ->
+    Servers = look(Ids, Scope),
+    Now = [{Id, Each} || {Id, Row} <- lists:sort(maps:to_list(Servers)), Each <- progress(Row)],
     Active = [Pair || {_, Each} = Pair <- Now, element(1, Each) =/= version],
     case Now =:= Before andalso Active -- Slow =:= [] orelse quorate_deadline:left(Until) =:= 0 of
         true -> {Servers, Active};
-        false -> receive after ?LOOK_MS -> await_jobs(Scope, Slow, Now, Until) end
+        false -> receive after ?LOOK_MS -> await_jobs(maps:keys(Servers), Clock, Now, Until) end
     end.
 
 %% Returns the runs and the active work of a server, or its stored version if it has neither.

@@ -8,9 +8,8 @@
 %% the pairs in any order. Here their order is that of a trie of the keys' hashes, so a change
 %% touches few nodes, and the next owner arrives at the same order. Tuples are never split.
 %%
-%% Comparing two terms skips what they share in memory. But only a scan finds the keys in which two
-%% maps differ, so the caller may give `Hints': keys that may have changed, in maps at any depth.
-%% Hints are verified, so wrong or missing hints only cost a scan.
+%% The caller may give `Hints' for quorate_map_diff: keys that may have changed, in maps at any
+%% depth.
 -module(quorate_server_parts).
 
 -export([new/0, update/3, whole/2, bytes/1, size_of/2, encode/1]).
@@ -25,8 +24,6 @@
 
 %% From this many bytes a map or a list is split.
 -define(SPLIT_MIN, 2048).
-%% Scanning this many keys is cheaper than verifying hints.
--define(SCANNED_MAX, 16).
 -define(EMPTY, {0, []}).
 -define(SMALL_TUPLE_EXT, 104).
 -define(NIL_EXT, 106).
@@ -41,7 +38,7 @@ new() -> #parts{term = [], bytes = <<?NIL_EXT>>}.
 update(Term, _, #parts{term = Term} = Parts) ->
     Parts#parts{term = Term}; % an equal copy would have to be read at each comparison
 update(#{} = Map, Hints, #parts{term = #{} = Old, bytes = {_, _}} = Parts) ->
-    put_pairs(changed_keys(Old, Map, Hints), Map, Hints, Parts);
+    put_pairs(quorate_map_diff:keys(Old, Map, Hints), Map, Hints, Parts);
 update(List, _, #parts{term = [_ | _] = Old, bytes = {_, [_Head | Elements]}})
   when length(List) > 0 ->
     list(List, drop_removed(List, Old, Elements));
@@ -82,20 +79,6 @@ split(#{} = Map) -> put_pairs(maps:keys(Map), Map, [], #parts{term = #{}, bytes 
 split(List) -> list(List, keep_or_add(List, [], [], 0)).
 
 %% Internals: maps
-
-changed_keys(Old, New, [_ | _] = Hints) when map_size(New) > ?SCANNED_MAX ->
-    Changed = [Key || Key <- Hints, maps:find(Key, Old) =/= maps:find(Key, New)],
-    Take = fun(Key, Map) when is_map_key(Key, New) -> Map#{Key => map_get(Key, New)};
-              (Key, Map) -> maps:remove(Key, Map)
-           end,
-    case lists:foldl(Take, Old, Changed) of
-        New -> Changed;
-        _ -> changed_keys(Old, New, [])
-    end;
-changed_keys(Old, New, _) ->
-    [Key || {Key, Value} <- maps:to_list(New),
-            not is_map_key(Key, Old) orelse map_get(Key, Old) =/= Value]
-        ++ [Key || Key <- maps:keys(Old), not is_map_key(Key, New)].
 
 put_pairs([Key | Keys], Map, Hints, #parts{bytes = Trie, inner = Before} = Parts) ->
     {Pair, Inner} = pair(Key, Map, Hints, Before),

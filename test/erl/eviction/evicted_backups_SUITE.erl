@@ -210,7 +210,7 @@ due(Term) ->
     State = term_to_binary(Term),
     Head = #{version => {1, 1}, time => 1, state_size => byte_size(State),
              timers_size => byte_size(Encoded), after_gap => false,
-             extras => quorate_chain:extras(Timers, none)},
+             extras => quorate_chain:extras(quorate_timer_set:new(Timers), none)},
     block([quorate_chain:magic(),
            quorate_chain:encode({Head, {whole, <<State/binary, Encoded/binary>>}})]).
 

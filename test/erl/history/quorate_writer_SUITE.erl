@@ -82,7 +82,8 @@ a_refused_checkpoint_is_not_acknowledged(_) ->
 %% The write of a small server has 10 s.
 patches_leave_time_for_a_plain_write(_) ->
     Storage = quorate_server_writer:new(#{id => ?ID, epoch => ?EPOCH}),
-    Server = run(fun() -> quorate_server_writer:write(large, 16384, #{}, Storage) end),
+    Timers = quorate_timer_set:new(#{}),
+    Server = run(fun() -> quorate_server_writer:write(large, 16384, Timers, Storage) end),
     {From, {stored_value, [_, _, #{timeout := Ms}]}} = take(stored_value),
     ok = gen_server:reply(From, {error, unsupported}),
     {ok, _} = serve(Server),
