@@ -126,9 +126,7 @@ end_pauses(Id, Paused) ->
 %% Looks at these servers and the touched ones, moves the clock to the earliest timer, has its
 %% server fire it, and repeats that up to the target.
 step(Ids, #clock{scope = Scope, target = Target} = Before) ->
-    Seen = look(Ids, Scope),
-    ok = tell(lists:sort([Id || #{id := Id, status := Status} <- maps:values(Seen),
-                                Status =/= sleeping])),
+    Seen = tell_new(look(Ids, Scope), #{}, Scope),
     {Servers, Left} =
         case quorate_server_table:has_flag(await_jobs) of
             true -> await_jobs(maps:keys(Seen), Before, none, quorate_deadline:in(?AWAIT_JOBS_MS));
@@ -151,6 +149,18 @@ step(Ids, #clock{scope = Scope, target = Target} = Before) ->
             step(all, Clock);
         _ ->
             ok
+    end.
+
+%% While a server is told, it may pass work on. A server that was told before is left to the next
+%% step, or a busy one would keep the clock from moving.
+tell_new(Found, Told, Scope) ->
+    _ = [quorate_server_table:touch(Scope, Id) || Id <- maps:keys(Found), is_map_key(Id, Told)],
+    case lists:sort(maps:to_list(maps:without(maps:keys(Told), Found))) of
+        [] ->
+            Told;
+        New ->
+            ok = tell([Id || {Id, #{status := Status}} <- New, Status =/= sleeping]),
+            tell_new(look([], Scope), maps:merge(Told, Found), Scope)
     end.
 
 put_time(Id, At, #clock{times = Times, order = Before} = Clock) ->

@@ -124,15 +124,15 @@ a_listing_without_a_worker(Config) ->
     ok = quorate_ct:kill_node(?config(context, Config), Lost),
     quorate_ct:on(?config(node, Config), fun() -> ?assertEqual([Key], awaiting(#{})) end).
 
-%% Each timer sets the next one in another server, by a plain cast.
+%% Each timer casts to a slow server, which has a third one set the next timer.
 the_clock_of_a_test(Config) -> on(Config, fun() ->
     Cost = fun(Flags, Count) ->
         Now = os:system_time(millisecond),
         Scope = iolist_to_binary(io_lib:format("manual-~b-~b~s-", [Now, Count, Flags])),
         ok = quorate_server_table:put_scope(self(), Scope),
-        [First | _] = Keys = [key() || _ <- lists:seq(1, Count)],
+        [First, Slow | Later] = Keys = [key() || _ <- lists:seq(0, Count)],
         [act(Key, []) || Key <- Keys],
-        act(First, [{timer, t, {in, 1000}, {[pid(Key) || Key <- tl(Keys)], self()}}]),
+        act(First, [{timer, t, {in, 1000}, {Later, pid(Slow), self()}}]),
         Advance = fun() -> quorate_server_clock:advance(1000 * Count) end,
         {ok, Reads} = calls({quorate, timers, 1}, Advance),
         receive {done, Time} -> ?assertEqual(Now + 1000 * Count, Time) after 0 -> error(late) end,
@@ -210,16 +210,22 @@ init(_) -> {ok, 0}.
 handle_call(pid, _, Count) -> {reply, self(), Count};
 handle_call(Actions, _, Count) -> {reply, ok, Count + 1, Actions}.
 
-handle_cast([_ | _] = Actions, Count) -> {noreply, Count, Actions};
-handle_cast({Next, Test}, Count) -> {noreply, Count, [{timer, t, {in, 1000}, {Next, Test}}]};
-handle_cast(Test, Count) -> done(Test, Count).
+handle_cast([_ | _] = Actions, Count) ->
+    {noreply, Count, Actions};
+handle_cast({[Next | Later], Slow, Test}, Count) ->
+    timer:sleep(10),
+    act(Next, [{timer, t, {in, 1000}, {Later, Slow, Test}}]),
+    {noreply, Count};
+handle_cast(Test, Count) ->
+    done(Test, Count).
 
 handle_async(_, {ok, Test}, Count) -> done(Test, Count).
 
-handle_timer(_, {[], Test}, Count) ->
+handle_timer(_, {[], _, Test}, Count) ->
     done(Test, Count);
-handle_timer(_, {[Next | Later], Test}, Count) ->
-    {noreply, Count, [{after_save, fun() -> gen_server:cast(Next, {Later, Test}) end}]};
+handle_timer(_, {_, Slow, _} = Chain, Count) ->
+    gen_server:cast(Slow, Chain),
+    {noreply, Count};
 handle_timer(_, Test, Count) ->
     done(Test, Count).
 
