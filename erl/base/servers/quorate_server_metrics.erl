@@ -14,6 +14,9 @@
 
 -export_type([call/0, counts/0, outcomes/0, functions/0]).
 
+%% Each call runs this.
+-compile({inline, [now_us/0]}).
+
 -opaque call() :: atomics:atomics_ref() | none
                 | {atomics:atomics_ref(), Weight :: pos_integer(), BeganUs :: integer()}.
 %% `buckets' are those of HISTOGRAM_NETWORK (metrics/histogram.h).

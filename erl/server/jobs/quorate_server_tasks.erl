@@ -8,9 +8,9 @@
 -include("../quorate_server_process.hrl").
 -include("quorate_server_run.hrl").
 
--export([new/0, async/4, start/4, take/2, died/3, cancel/2, cancel_all/2, close_saved/1]).
+-export([new/0, async/4, start/4, take/2, died/3, cancel/2, cancel_all/2, review/1]).
 -export([publish/1, find/2, update/2, jobs/1, count/1, exists/2, is_to_cancel/2, has_test_ended/0]).
--export([find_named/2, deadlines/1, start_deferred/1, cancel_deferred/2, is_empty/1, job_count/1]).
+-export([find_named/2, deadlines/1, cancel_deferred/2, is_empty/1, job_count/1]).
 
 -export_type([tasks/0]).
 
@@ -37,13 +37,6 @@ async(Name, Fun, Meta, #server{tasks = #tasks{deferred = Deferred} = Tasks} = Se
         true -> Server#server{tasks = Tasks#tasks{deferred = Deferred#{Name => {Fun, Meta}}}};
         false -> start_task(Name, Fun, Meta, cancel_deferred(Name, Server))
     end.
-
-%% @doc Between two batches: starts the tasks whose namesakes have ended or given up.
--spec start_deferred(#server{}) -> #server{}.
-start_deferred(#server{tasks = #tasks{deferred = None}} = Server) when map_size(None) =:= 0 ->
-    Server;
-start_deferred(#server{tasks = #tasks{deferred = Deferred}} = Server) ->
-    maps:fold(fun(Name, {Fun, Meta}, S) -> async(Name, Fun, Meta, S) end, Server, Deferred).
 
 -spec cancel_deferred(Name :: term(), #server{}) -> #server{}.
 cancel_deferred(Name, #server{tasks = #tasks{deferred = Deferred} = Tasks} = Server) ->
@@ -133,14 +126,17 @@ cancel_all(Why, #server{id = Id, tasks = #tasks{names = Names} = Before} = Serve
     ok = log_cancelled("jobs ~0tP", Jobs, Why, Id),
     publish(Server#server{tasks = lists:foldl(fun kill_named/2, Tasks, maps:keys(Names))}).
 
-%% @doc Between two batches: closes the ended runs, except those whose job is about to continue.
--spec close_saved(#server{}) -> #server{}.
-close_saved(#server{tasks = #tasks{ended = Ended}} = Server) when map_size(Ended) =:= 0 ->
+%% @doc Between two batches: closes the ended runs, except those whose job is about to continue, and
+%% starts the tasks whose namesakes have ended or given up.
+-spec review(#server{}) -> #server{}.
+review(#server{tasks = #tasks{ended = Ended, deferred = Deferred}} = Server)
+  when map_size(Ended) + map_size(Deferred) =:= 0 ->
     Server;
-close_saved(#server{tasks = #tasks{ended = Ended} = Tasks} = Server) ->
+review(#server{tasks = #tasks{ended = Ended, deferred = Deferred} = Tasks} = Server) ->
     Saved = [Name || #run{name = Name, job = Job} <- maps:values(Ended),
                      Job =:= none orelse is_over(quorate_server_outbox:find_job(Job, Server))],
-    Server#server{tasks = lists:foldl(fun close/2, Tasks, Saved)}.
+    maps:fold(fun(Name, {Fun, Meta}, S) -> async(Name, Fun, Meta, S) end,
+              Server#server{tasks = lists:foldl(fun close/2, Tasks, Saved)}, Deferred).
 
 %% @doc Tells the worker the numbers of the oldest and the newest task. The numbers rise with each
 %% start, so a stop can wait for the tasks that run now, and ignore later tasks.

@@ -88,7 +88,7 @@ init(Parent, #{module := Module, key := Key, scope := Scope} = Arguments, Contex
 %% Without a batch, drives the outbox and then waits. With a batch, adds waiting messages to it.
 -spec loop(#server{}) -> no_return().
 loop(#server{batch = none, effects = []} = Committed) ->
-    Before = quorate_server_tasks:start_deferred(quorate_server_tasks:close_saved(Committed)),
+    Before = quorate_server_tasks:review(Committed),
     case quorate_server_scheduler:step(fun callback/4, Before) of
         idle when Before#server.awaited =:= none ->
             idle(Before);
