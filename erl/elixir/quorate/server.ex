@@ -1037,7 +1037,7 @@ defmodule Quorate.Server do
 
   `:failed` and `:failing` are indexed. Any other query reads the servers that have work, and those
   that sleep with a timer. **With `delete_after` or cron timers that is every key**, which takes
-  minutes for a million. All keys are also read while a worker doesn't answer.
+  minutes for a million. All keys are also read while a worker isn't connected to this node.
 
   ## Options
 

@@ -7,7 +7,8 @@
 %% remembers such a server for a minute after it has left, so none slips between the two answers.
 %%
 %% That holds only if each worker answers in time, under the lease that it had when the members
-%% answered. Otherwise the page has all servers.
+%% answered. Otherwise the page has all servers. A worker that isn't connected to this node isn't
+%% asked, since that would join applications that only share their members.
 -module(quorate_server_with_work).
 
 -export([pages/3, of_worker/3]).
@@ -57,8 +58,14 @@ leases() ->
 
 ask(Leases, Arguments) ->
     {Nodes, Ids} = lists:unzip(Leases),
-    Answers = quorate_remote:multicall(Nodes, ?MODULE, of_worker, Arguments, ?ASK_MS),
-    Found = [Servers || {Id, {ok, {Id, Servers}}} <- lists:zip(Ids, Answers)],
+    Found = case Nodes -- [node() | nodes(connected)] of
+                [] ->
+                    Answers = quorate_remote:multicall(Nodes, ?MODULE, of_worker, Arguments,
+                                                       ?ASK_MS),
+                    [Servers || {Id, {ok, {Id, Servers}}} <- lists:zip(Ids, Answers)];
+                [_ | _] ->
+                    []
+            end,
     case length(Found) =:= length(Leases) of
         true -> {ok, lists:umerge(Found)};
         false -> error

@@ -109,17 +109,22 @@ a_listing(Config) -> on(Config, fun() ->
     ?assertEqual([Runs], awaiting(#{limit => 1}))
 end).
 
-%% Its servers are still listed as running.
+%% First the worker isn't connected. Then it is lost, and its server is still listed as running.
 a_listing_without_a_worker(Config) ->
-    [Member] = Members = ?config(members, Config),
-    #{node := Node} = Lost = quorate_ct:worker(?config(context, Config), "lost", Members, #{}),
-    _ = quorate_ct:await_worker(Lost, Member, Lost),
     Key = quorate_ct:on(?config(node, Config), fun() ->
         New = key(),
         act(New, [{job, j, {quorate_server, await, [go]}}]),
         ?awaitMatch([New], awaiting(#{})),
-        {ok, _} = quorate:move_sandbox(quorate_server:id({?MODULE, New}), Node, ?WAIT),
         New
+    end),
+    [Member] = Members = ?config(members, Config),
+    #{node := Node} = Lost = quorate_ct:worker(?config(context, Config), "lost", Members, #{}),
+    _ = quorate_ct:await_worker(Lost, Member, Lost),
+    ok = quorate_ct:on(?config(node, Config), fun() ->
+        ?assertEqual([Key], awaiting(#{})),
+        ?assertNot(lists:member(Node, nodes(connected))),
+        {ok, _} = quorate:move_sandbox(quorate_server:id({?MODULE, Key}), Node, ?WAIT),
+        ok
     end),
     ok = quorate_ct:kill_node(?config(context, Config), Lost),
     quorate_ct:on(?config(node, Config), fun() -> ?assertEqual([Key], awaiting(#{})) end).
