@@ -68,7 +68,7 @@ table() ->
         ++ [{change, [Key], []}
             || Key <- [restarts, conflict, allow_move, spec, if_spec, timers, patches, outbox,
                        periodic_timers, job_options, job_states, long_request_ids, timeout]]
-        ++ [{list, [Key], []} || Key <- ['after', prefix, failed_jobs, worker]].
+        ++ [{list, [Key], []} || Key <- ['after', prefix, failed_jobs, with_alarm, worker]].
 
 common() -> [-1, 0, 1, 0.5, true, false, nil, infinity, '', <<>>, <<"a">>, "a", #{}, {a, b}].
 

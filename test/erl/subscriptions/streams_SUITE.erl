@@ -351,7 +351,8 @@ notices_spare_a_read(Config) ->
         {ok, Address} = quorate_server_options:address(?SERVER),
         await(unchanged, fun() ->
             Known = #{mark => {runs, quorate_server_watchers:owner(id())}, version => none,
-                      digest => unknown, announce => false, initial => false, kept => none},
+                      digest => unknown, announce => false, initial => false, kept => none,
+                      is_awaited => false},
             call({add, more}),
             {ok, _} = quorate_server:call(?SERVER, {read, a},
                                           #{request_id => true, timeout => 60000}),
