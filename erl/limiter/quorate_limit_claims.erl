@@ -18,8 +18,8 @@
 %% the whole limit.
 -define(RESERVED_MS, 60000).
 -define(WAKE_MS, 5000).
-%% For the request of a server that is awake again.
--define(ASK_MS, 500).
+%% For the request of a server that is awake again. Its node may have to find the limiter first.
+-define(ASK_MS, 2000).
 
 %% @doc Adds the permits of a client that has none here.
 -spec join(Client :: pid(), [{Permit :: pid(), quorate_limiter:work(), waiting | granted}],
