@@ -124,10 +124,11 @@ a_buffer_is_flushed_once(Config) ->
              ct_trees:remove(),
              ?assertEqual({ok, <<"ab">>}, file:read_file(File))
          end || {Spec, Child} <- [{Buffer, []}, {ct_plant:tree([Buffer]), buffer}]],
-        %% A buffer that can't be carried doesn't return, so it has to be flushed.
+        %% A buffer that can't be carried doesn't return, so it has to be flushed. The reference
+        %% comes first, or a checkpoint could save the line.
         {ok, _} = quorate:create_sandbox(tree, Buffer, Options),
         move(tree, First),
-        [ok = ct_trees:unsaved([], Line) || Line <- ["c", atomics:new(1, [])]],
+        [ok = ct_trees:unsaved([], Line) || Line <- [atomics:new(1, []), "c"]],
         move(tree, Second),
         ?assertEqual({ok, <<"abc">>}, file:read_file(File)),
         ct_trees:remove(),

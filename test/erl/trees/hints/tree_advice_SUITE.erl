@@ -115,7 +115,7 @@ servers() ->
        handle_continue(first, _) ->
            timer:sleep(500),
            {noreply, ?OR(true, not quorate_tree:restoring())
-                         andalso supervisor:start_child(?MODULE, [erlang:unique_integer()])}.
+                         andalso supervisor:start_child(?MODULE, [erlang:system_time()])}.
        on(traders, {ok, Pid}) -> {[Pid | supervisor:which_children(?MODULE)], {ok, Pid}}.",
       "use(_) -> call(get). is_whole() -> [Pid, {_, Same, _, _}] = call(traders), Pid =:= Same."}].
 
