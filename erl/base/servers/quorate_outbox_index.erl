@@ -7,6 +7,8 @@
 %% index also logs the keys that have changed, as hints for those who compare two outboxes.
 -module(quorate_outbox_index).
 
+-include("quorate_failures.hrl").
+
 -export([new/0, put_item/5, put_position/5, log/3]).
 -export([sum/2, counts/1, size/2, first/2, last/2, first_after/3, next/2, until/3, take/4, list/2]).
 -export([bounds/1, vacant/1, set_at/1, changed_since/2]).
@@ -42,9 +44,6 @@
                 logged = 0 :: non_neg_integer()}).
 
 -opaque index() :: #index{}.
-
-%% As in quorate_server_health.
--define(FAILURES_MIN, 3).
 
 %% Each change of an item runs these.
 -compile({inline, [sum/2, with_class/4, replaced/1, kind/2]}).

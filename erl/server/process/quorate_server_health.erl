@@ -9,14 +9,13 @@
 %% it.
 -module(quorate_server_health).
 
+-include("../../base/servers/quorate_failures.hrl").
 -include("../quorate_server_process.hrl").
 
 -export([timer_failed/1, loaded/3, not_started/3, waits/2, outbox/3, outbox_refused/2]).
 -export([request_found/2, horizon/1]).
 -export([outbox_full/3, timer_replaced/4, task_ended/3, jobs_hung/2, firings_dropped/2]).
 
-%% After this many failures in a row a timer or an item of the outbox is reported.
--define(FAILURES_MIN, 3).
 %% Work is reported once a timer has replaced it this often in a row.
 -define(REPLACED_MIN, 3).
 -define(LAG_MS, 60000).
