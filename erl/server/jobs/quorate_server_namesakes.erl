@@ -54,8 +54,7 @@ advance(Now, Before) ->
         _ ->
             Outbox = lists:foldl(fun(Name, All) -> fill(Now, Name, All) end, Before,
                                  quorate_outbox_index:vacant(quorate_outbox:index(Before))),
-            Due = quorate_outbox_index:until(behind, Now, quorate_outbox:index(Outbox)),
-            Names = [Name || {_, #{name := Name}} <- quorate_outbox:pairs(Due, Outbox)],
+            Names = [Name || {_, #{name := Name}} <- quorate_outbox:due(behind, Now, Outbox)],
             put_off(Now, [Place || Name <- lists:usort(Names),
                                    Place <- lists:enumerate(others({waiting, Name}, Outbox))],
                     Outbox)

@@ -90,9 +90,7 @@ signal({signal, Name, Signal, Result}, Server) ->
 %% @doc Ends the waits whose deadline has come. That is saved with the job's next attempt.
 -spec expire(Now :: integer(), #server{}) -> #server{}.
 expire(Now, Server) ->
-    Outbox = quorate_server_outbox:get(Server),
-    Over = quorate_outbox:pairs(quorate_outbox_index:until(wait, Now, quorate_outbox:index(Outbox)),
-                                Outbox),
+    Over = quorate_outbox:due(wait, Now, quorate_server_outbox:get(Server)),
     lists:foldl(fun({Key, Job}, S) -> note_decided(Key, Job, decide(Now, Job), S) end,
                 Server, Over).
 

@@ -199,11 +199,10 @@ save(Before) ->
 start_due(Now, Run, #server{attempts = #attempts{running = Running}} = Before) ->
     Busy = maps:from_list(maps:values(Running)),
     #{} = Outbox = quorate_server_outbox:get(Before),
-    Index = quorate_outbox:index(Outbox),
     Queues = quorate_outbox_index:take(delivery, Now, {?DELIVERIES_MAX - map_size(Running), Busy},
-                                       Index),
-    Due = quorate_outbox:pairs([Key || Key <- quorate_outbox_index:until(due, Now, Index),
-                                       not is_map_key(Key, Busy)], Outbox),
+                                       quorate_outbox:index(Outbox)),
+    Due = [Pair || {Key, _} = Pair <- quorate_outbox:due(due, Now, Outbox),
+                   not is_map_key(Key, Busy)],
     Sending = lists:foldl(fun quorate_server_sender:start/2, quorate_server_sender:confirm(Before),
                           quorate_outbox:pairs(Queues, Outbox)),
     Checking = case is_map_key(senders, Busy) of
