@@ -21,7 +21,8 @@ cases() ->
     [each_timer_fires_once, references_still_cancel, a_loop_neither_stops_nor_doubles,
      a_canceled_timer_stays_canceled, only_new_timers_of_init_run, server_timeouts,
      the_timeout_of_init_ends, machine_timeouts, overdue_timers_come_first, a_tree_wakes,
-     a_stored_plain_tree_stays_awake_for_a_timer, a_root_finishes_on_an_overdue_timer,
+     a_stored_plain_tree_stays_awake_for_a_timer, a_stored_plain_tree_stays_awake_for_mail,
+     a_root_finishes_on_an_overdue_timer,
      a_revert_keeps_the_time_left, a_revert_holds_overdue_timers, held_timeouts_of_a_machine,
      work_waits_for_the_state, a_root_exits_before_its_restore,
      a_slow_init_has_no_successors, a_slow_continue_has_no_successors,
@@ -215,6 +216,21 @@ a_stored_plain_tree_stays_awake_for_a_timer(Config) -> on_node(Config, fun() ->
     ?assertMatch([#{reason := timers}], ct_trees:info(awake)),
     timer:sleep(1000),
     ?assert(is_process_alive(Root)),
+    seen(a, ring),
+    ct_releases:await_status(tree, sleeping)
+end).
+
+%% The last reading asks the collector, so the timer fires after the server's last `receive'.
+a_stored_plain_tree_stays_awake_for_mail(Config) -> on_node(Config, fun() ->
+    _ = ct_trees:create_plain([child(a)]),
+    ok = call(a, [{timer, 1500, ring}]),
+    ok = sys:suspend(quorate_tree_collector),
+    try
+        ok = quorate:change_sandbox(tree, #{sleep_after => 100}),
+        timer:sleep(1600)
+    after
+        ok = sys:resume(quorate_tree_collector)
+    end,
     seen(a, ring),
     ct_releases:await_status(tree, sleeping)
 end).
