@@ -185,11 +185,10 @@ static int read_argument(struct bytes raw, void *arg)
 /* A test with its own clock gives the cutoff in place of `true`. */
 static int read_hold_timers(struct bytes raw, void *arg)
 {
-    if (term_is(raw, "true") || term_u64(raw) > 0) {
-        ((struct api_request *)arg)->hold_timers = raw;
-        return 0;
-    }
-    return TERM_MATCH(raw, IS_ATOM("false"));
+    ((struct api_request *)arg)->hold_timers = raw;
+    return term_is(raw, "true") || term_u64(raw) > 0
+               ? 0
+               : TERM_MATCH(raw, IS_ATOM("false"));
 }
 
 static int check_await_starts(struct bytes raw, void *arg)
@@ -272,6 +271,7 @@ static int read_options(struct bytes raw, struct api_request *request,
          AS_CALL(check_unfinished_starts, NULL)},
         {IF(CHAIN, "timers_held"), AS_U64(&number)},
         {IF(HOLD_TIMERS, "hold_timers"), AS_CALL(read_hold_timers, request)},
+        {IF(HOLD_TIMERS, "run_work"), AS_SWITCH(&request->runs_work)},
         {IF(STARTS, "await_starts"), AS_CALL(check_await_starts, NULL)},
         {IF(CHAIN, "app"), AS_CALL(check_app, NULL)},
         {IF(STORE, "store"), AS_WORD(NULL, "members", "postgres")},

@@ -140,9 +140,11 @@ struct api_request {
     struct bytes meta; /* raw, REGISTER, KEEP_COPY, RESTORED, LABEL_WORKER,
                           SCHEDULE_CHECKPOINTS */
 
-    uint64_t copy;            /* COPY, RESTORE_COPY, DISCARD_COPY, RESTORED */
-    enum copy_restore how;    /* RESTORE_COPY */
-    struct bytes hold_timers; /* REVERT_STATE: raw `true` or a time; or empty */
+    uint64_t copy;         /* COPY, RESTORE_COPY, DISCARD_COPY, RESTORED */
+    enum copy_restore how; /* RESTORE_COPY */
+    struct bytes
+        hold_timers; /* REVERT_STATE: raw `true`, `false` or a time; or empty */
+    bool runs_work;  /* REVERT_STATE */
 
     uint32_t limit;      /* SANDBOXES, NAMES, 1..10000 */
     struct bytes after;  /* SANDBOXES: an id, or empty */

@@ -22,6 +22,9 @@
 #define OPENS        TAKES(KEY_FILE) TAKES(OUTPUT) TAKES(TIMEOUT)
 /* Which backup, and which of its sandboxes. */
 #define SELECTS      TAKES(BACKUP) TAKES(SANDBOX) TAKES(PREFIX)
+/* Commands that bring earlier states back, and those that make copies. */
+#define HOLDS        TAKES(RUN_WORK) TAKES(HOLD_TIMERS)
+#define COPIES       TAKES(WITH_TIMERS) TAKES(NO_TIMERS)
 /* What to deploy, and to which sandboxes. */
 #define DEPLOYS      TAKES(TO) TAKES(CANARY) TAKES(BLUE_GREEN)
 /* Which jobs. */
@@ -161,8 +164,7 @@
         "ID [VERSION|TIME|AGE]", 2, ASKS, "print a state, or an earlier one",  \
         "quorate state show user-42 2026-03-01T12:00:00Z -t q1@10.0.0.1")      \
     ASK(STATE_REVERT, "state revert", state_revert_run, state_revert_question, \
-        "ID VERSION|TIME|AGE", 2,                                              \
-        ASKS TAKES(EXACT) TAKES(HOLD_TIMERS) TAKES(YES),                       \
+        "ID VERSION|TIME|AGE", 2, ASKS TAKES(EXACT) HOLDS TAKES(YES),          \
         "restart with an earlier state",                                       \
         "quorate state revert user-42 10m -t q1@10.0.0.1")                     \
     ASK(JOBS_LIST, "jobs list", jobs_list_run, jobs_list_question,             \
@@ -298,13 +300,11 @@
         "move all states to the other store",                                  \
         "quorate store migrate postgres -t q1@10.0.0.1")                       \
     ASK(STORE_ACCEPT, "store accept", store_accept_run, store_accept_question, \
-        NULL, 0,                                                               \
-        ASKS TAKES(HOLD_TIMERS) TAKES(HOLD_WORK) TAKES(DRY_RUN) TAKES(YES),    \
+        NULL, 0, ASKS HOLDS TAKES(HOLD_WORK) TAKES(DRY_RUN) TAKES(YES),        \
         "continue with a database that may lack commits",                      \
         "quorate store accept -t q1@10.0.0.1")                                 \
     ASK(STORE_ADOPT, "store adopt", backup_job_run, store_adopt_question,      \
-        NULL, 0,                                                               \
-        ASKS TAKES(CLUSTER) TAKES(FORCE) TAKES(HOLD_TIMERS) TAKES(HOLD_WORK),  \
+        NULL, 0, ASKS TAKES(CLUSTER) TAKES(FORCE) HOLDS TAKES(HOLD_WORK),      \
         "take over the sandboxes of a lost cluster",                           \
         "quorate store adopt --cluster 0123456789abcdef -t q1@10.0.0.1")       \
     ASK(STORE_START_EMPTY, "store start-empty", client_run,                    \
@@ -363,8 +363,8 @@
         "read and check all backups", "quorate backup verify /backups")        \
     ASK(BACKUP_RESTORE, "backup restore", backup_job_run,                      \
         backup_restore_question, "URL", 1,                                     \
-        ASKS SELECTS TAKES(KEY_FILE) TAKES(COPY) TAKES(NO_TIMERS)              \
-            TAKES(HOLD_TIMERS) TAKES(CLUSTER) TAKES(FORCE) TAKES(YES),         \
+        ASKS SELECTS TAKES(KEY_FILE) TAKES(COPY) COPIES HOLDS TAKES(CLUSTER)   \
+            TAKES(FORCE) TAKES(YES),                                           \
         "restore a cluster, a copy or sandboxes",                              \
         "quorate backup restore /backups --cluster 0123456789abcdef "          \
         "-t q1@10.0.0.1")                                                      \
@@ -380,9 +380,9 @@
         "print all states as lines of JSON",                                   \
         "quorate backup export /backups --prefix Shop.Cart/")                  \
     ASK(BACKUP_LOAD, "backup load", backup_job_run, backup_load_question,      \
-        "URL", 1, OPENS SELECTS NEEDS(DIR) TAKES(NO_TIMERS),                   \
+        "URL", 1, OPENS SELECTS NEEDS(DIR) COPIES,                             \
         "make a data directory for local mode",                                \
-        "quorate backup load /backups --dir tmp/quorate --no-timers")          \
+        "quorate backup load /backups --dir tmp/quorate")                      \
     ASK(BACKUP_DRILL, "backup drill", backup_job_run, backup_drill_question,   \
         "URL", 1, ASKS TAKES(KEY_FILE) TAKES(BACKUP) TAKES(DIR),               \
         "restore a backup into a scratch member",                              \
@@ -454,7 +454,7 @@
     RUN(RECOVER_APPLY, "recover apply", recover_apply_run, "DIR [OTHER...]",   \
         7,                                                                     \
         NEEDS(CLUSTER) TAKES(POSITION) TAKES(BEHIND) TAKES(RENAME)             \
-            TAKES(ANY_COPY) TAKES(YES),                                        \
+            TAKES(ANY_COPY) TAKES(RUN_WORK) TAKES(YES),                        \
         "make DIR a new cluster of one member",                                \
         "quorate recover apply /var/lib/quorate --cluster 0123456789abcdef "   \
         "--position 7:4711")                                                   \

@@ -5,7 +5,7 @@
  *   constant; name, also of its field in struct options_local; letter (0:
  *   none); type (cli/arguments/options.h); its value for the help (NULL: none);
  *   environment variable or NULL; highest number; help (one line); text of the
- *   manual */
+ *   manual. Without these two texts, an option is only accepted */
 #ifndef QUORATE_CLI_OPTION_TABLE_H
 #define QUORATE_CLI_OPTION_TABLE_H
 
@@ -167,25 +167,23 @@
            "as a copy, while its source keeps running",                        \
            "`backup restore`: as a copy for staging, while its source keeps "  \
            "running")                                                          \
-    OPTION(HOLD_TIMERS, hold_timers, 0, FLAG, NULL, NULL, 0,                   \
-           "hold work, also that of overdue timers",                           \
-           "`store accept`, `store adopt`, `backup restore`: "                 \
-           "[hold](job-lifecycle.md#held-work) the jobs and messages that "    \
-           "return, those that overdue timers start, and the overdue timers "  \
-           "of trees. `state revert` always does")                             \
+    OPTION(RUN_WORK, run_work, 0, FLAG, NULL, NULL, 0,                         \
+           "run the work that returns, even if it ran before",                 \
+           "`store accept`, `store adopt`, `backup restore`, `state revert`, " \
+           "`recover apply`: run the jobs, messages and overdue timers that "  \
+           "return, in place of [holding](job-lifecycle.md#held-work) them")   \
+    OPTION(HOLD_TIMERS, hold_timers, 0, FLAG, NULL, NULL, 0, NULL, NULL)       \
+    OPTION(HOLD_WORK, hold_work, 0, FLAG, NULL, NULL, 0, NULL, NULL)           \
+    OPTION(NO_TIMERS, no_timers, 0, FLAG, NULL, NULL, 0, NULL, NULL)           \
     OPTION(AWAIT_STARTS, await_starts, 0, FLAG, NULL, NULL, 0,                 \
            "fail unless the moved sandboxes start",                            \
            "`worker drain`: waits until the moved sandboxes run, and fails "   \
            "if one doesn't")                                                   \
-    OPTION(HOLD_WORK, hold_work, 0, FLAG, NULL, NULL, 0,                       \
-           "hold work, but not that of timers",                                \
-           "`store accept`, `adopt`: as `--hold-timers`, but overdue timers "  \
-           "run their work")                                                   \
     OPTION(KIND, kind, 0, TEXT, "KIND", NULL, 0, "job, message or projection", \
            "`work`: only `job`, `message` or `projection`")                    \
-    OPTION(NO_TIMERS, no_timers, 0, FLAG, NULL, NULL, 0,                       \
-           "leave out the durable timers",                                     \
-           "`backup restore`, `load`: leave out the durable timers")           \
+    OPTION(WITH_TIMERS, with_timers, 0, FLAG, NULL, NULL, 0,                   \
+           "a copy keeps the durable timers",                                  \
+           "`backup restore --copy`, `backup load`: keep the durable timers")  \
     OPTION(ETF, etf, 0, FLAG, NULL, NULL, 0, "exact Erlang terms, in Base64",  \
            "`backup show`, `export`: print each state in the External Term "   \
            "Format, in Base64")                                                \

@@ -11,6 +11,7 @@
  *                        which has lost its majority; `nodes`: there are other
  *                        connected nodes; otherwise `none`
  *         namesake       at the start: see `has_namesake` of struct node
+ *         release        at the start: the node is an OTP release
  *         stopping MS    the node has begun to stop, and has this much time
  *         stop           it needs the member no longer; as the end of the input
  *         cookies A\tB   its cookie, and the alternate cookie or nothing
@@ -90,6 +91,8 @@ static void take_line(struct node *node, const char *line)
         node->has_neighbours = strcmp(line + sizeof(beside) - 1, "none") != 0;
     } else if (strcmp(line, "namesake") == 0) {
         node->has_namesake = true;
+    } else if (strcmp(line, "release") == 0) {
+        node->in_release = true;
     } else if (strcmp(line, "no epmd") == 0) {
         node->lifecycle->supervisor.has_no_epmd = true;
     } else if (strcmp(line, "stop") == 0) {

@@ -90,6 +90,7 @@ struct recover_request {
     const char *position; /* TERM:INDEX that the log must reach, or NULL */
     const char *name;     /* a valid new name of the member, or NULL */
     bool behind;          /* accept a log that lacks entries */
+    bool runs_work;       /* in place of holding it */
 };
 
 /* Makes the first directory the only member of a new cluster. */

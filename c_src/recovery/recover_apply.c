@@ -10,6 +10,7 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/numbers.h"
+#include "command/recovery_hold.h"
 #include "consensus/membership.h"
 #include "recovery/recover.h"
 #include "settings/value.h"
@@ -350,7 +351,7 @@ static int append(struct survivor *target, struct bytes config,
     return survivor_append(target, &persist);
 }
 
-static int write_log(struct recover *recover)
+static int write_log(struct recover *recover, bool runs_work)
 {
     struct survivor *target = &recover->survivors[0];
     const struct membership alone = {.voters = {target->descriptor.id},
@@ -361,6 +362,7 @@ static int write_log(struct recover *recover)
         .recovery.jump = recover->epoch - command_epoch(&target->machine,
                                                         recovery_index(target)),
         .recovery.cluster = target->next.cluster};
+    const struct command hold = recovery_hold_command(sys_wall_ms(), runs_work);
     uint8_t config[MEMBERSHIP_SIZE_MAX];
     struct buf batch;
     int rv;
@@ -383,6 +385,7 @@ static int write_log(struct recover *recover)
                        &(struct command){.type = COMMAND_RAISE,
                                          .cluster.version = COMMAND_VERSION_8});
     }
+    command_encode(&batch, &hold);
     command_encode(&batch, &command);
     rv = buf_error(&batch);
     if (rv == 0) {
@@ -424,7 +427,7 @@ int recover_apply(struct recover *recover,
         recover->epoch = choose_epoch(recover);
         recover->lacking = count_sandboxes(&target->machine.registry);
         rv = recover_visit(recover, &pass, error);
-        rv = rv == 0 ? write_log(recover) : rv;
+        rv = rv == 0 ? write_log(recover, request->runs_work) : rv;
     }
     if (rv == 0) {
         rv = finish(target);

@@ -76,7 +76,8 @@ void outbox_put_hold(struct buf *changes, struct outbox_hold hold)
     static const char *const kinds[] = {[OUTBOX_BACKUP] = "backup",
                                         [OUTBOX_COPY] = "copy",
                                         [OUTBOX_RECOVERY] = "recovery",
-                                        [OUTBOX_DATABASE] = "database"};
+                                        [OUTBOX_DATABASE] = "database",
+                                        [OUTBOX_RUN] = "run"};
     struct term_map map = term_map_begin(changes);
 
     if (hold.number != 0) {

@@ -8,7 +8,8 @@
  *   restored => {Kind, Number} its state may lack acknowledged writes
  *   timers_held => UnixMs      it holds the work of timers up to that time
  *
- * The server holds its jobs and messages whenever `restored` has changed. */
+ * The server holds its jobs and messages whenever `restored` has changed,
+ * unless its kind is `run`. */
 #ifndef QUORATE_REGISTRY_OUTBOX_H
 #define QUORATE_REGISTRY_OUTBOX_H
 
@@ -20,7 +21,8 @@ enum outbox_restore {
     OUTBOX_BACKUP,
     OUTBOX_COPY,
     OUTBOX_RECOVERY,
-    OUTBOX_DATABASE
+    OUTBOX_DATABASE,
+    OUTBOX_RUN /* `--run-work` */
 };
 
 bool options_have_outbox(struct bytes options);

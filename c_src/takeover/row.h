@@ -34,13 +34,21 @@ struct pg_terms {
     uint64_t restored_ms; /* see struct backups */
 };
 
+/* A row of quorate.origins, about the member that has last made itself the
+ * owner or beaten (origin.h). All zeros if that was a member of 0.13. */
+struct pg_origin {
+    uint64_t address; /* pg_url_address() */
+    bool in_release;
+    bool is_stopped; /* it was stopping, as the last member */
+};
+
 /* A row of quorate.work_holds (node/postgres/work_hold.c). */
 struct pg_work_hold {
     uint64_t epoch;     /* it covers the servers from before this; 0: none */
     uint64_t adopted;   /* the owner whose adoption has asked for it; or 0 */
     bool is_pending;    /* some entries may still lack its mark */
-    uint64_t cutoff_ms; /* Unix time of the last `--hold-timers`; or 0 */
-    uint64_t cutoff_adopted; /* `adopted` of that hold */
+    uint64_t cutoff_ms; /* Unix time up to which timers count as overdue */
+    uint64_t cutoff_adopted; /* `adopted` of the hold that has set it */
 };
 
 /* A row of quorate.clusters. */
@@ -64,6 +72,7 @@ struct pg_cluster {
     char name[PG_NAME_SIZE_MAX];     /* "": none */
     char leader[PG_LEADER_SIZE_MAX]; /* its node and host; "": not known */
     struct pg_terms terms;
+    struct pg_origin origin;
     struct pg_work_hold work_hold;
 };
 

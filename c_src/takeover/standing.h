@@ -12,6 +12,7 @@ struct standing {
     uint64_t now_ms;
     uint64_t started_ms;
     uint64_t cluster; /* its id */
+    bool in_release;  /* its Erlang node */
 
     /* Its log. */
     const struct database *log;
@@ -40,6 +41,7 @@ struct standing {
     bool has_member_without_setting;
 
     /* The database. */
+    uint64_t address;       /* pg_url_address() */
     bool has_used_database; /* since its start */
     bool has_terms;         /* their table exists */
     bool is_held;           /* by a predecessor */

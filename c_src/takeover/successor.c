@@ -2,6 +2,7 @@
 #include "takeover/successor.h"
 
 #include "base/ensure.h"
+#include "takeover/origin.h"
 #include "takeover/terms.h"
 
 enum {
@@ -84,6 +85,13 @@ static bool has_won(const struct successor *successor,
     return me->log->key == 0 && successor->last.row.owner == me->cluster;
 }
 
+bool successor_is_stranger(const struct successor *successor,
+                           const struct standing *me)
+{
+    return me->log->key == 0 && !is_own_cluster(successor, me) &&
+           !has_won(successor, me);
+}
+
 /* --- The evidence --------------------------------------------------------- */
 
 static bool may_lack_commits(const struct successor *successor,
@@ -159,6 +167,10 @@ static const char *find_obstacle(const struct successor *successor,
     if (has_gone_back(successor)) {
         return text_of(PG_OBSTACLE_GONE_BACK);
     }
+    if (successor_is_stranger(successor, me) && !me->settings->await_restore &&
+        origin_obstacle(row, me) != NULL) {
+        return origin_obstacle(row, me);
+    }
     if (!me->has_terms) {
         return "the role may not create the table quorate.terms; let it own "
                "the schema, and restart this node";
@@ -180,7 +192,7 @@ static const char *find_obstacle(const struct successor *successor,
         /* The log may be newer than the last beat. */
         return me->is_ready ? text_of(terms_find_obstacle(me)) : NULL;
     }
-    if (is_own_cluster(successor, me) || has_won(successor, me)) {
+    if (!successor_is_stranger(successor, me)) {
         return NULL;
     }
     if (me->settings->await_restore) {

@@ -70,6 +70,11 @@ enum successor_plan successor_plan(const struct successor *successor,
 /* Returns whether the leases of the row's cluster depend on its beat. */
 bool successor_applies(const struct successor *successor);
 
+/* Returns whether this member neither was one of that cluster, nor has fenced
+ * it. The rules of origin.h then apply. */
+bool successor_is_stranger(const struct successor *successor,
+                           const struct standing *me);
+
 /* Return why no member would take over if the beat stopped, and why this member
  * doesn't take over now; or NULL. */
 const char *successor_obstacle(const struct successor *successor,

@@ -159,8 +159,8 @@ is_message({kept, What, Run}, _) -> lists:member(What, [read, close]) andalso ?I
 is_message({mailbox, Length}, _) -> ?IS_COUNT(Length);
 is_message({tree, {_, _, _, {awake, At}, _} = Summary}, Tail) when is_integer(At) ->
     is_message({tree, setelement(4, Summary, At)}, Tail);
-is_message({tree, {NotCarried, SetAside, LeftOut, Wake, Timer}}, _) ->
-    ?IS_NAME(NotCarried) andalso ?IS_NAME(SetAside) andalso ?IS_NAME(LeftOut)
+is_message({tree, {<<NotCarried/binary>>, SetAside, LeftOut, Wake, Timer, Held}}, _) ->
+    ?IS_NAME(Held) andalso ?IS_NAME(NotCarried) andalso ?IS_NAME(SetAside) andalso ?IS_NAME(LeftOut)
         andalso ?IS_NAME(Timer)
         andalso (Wake =:= never orelse Wake =:= awake
                  orelse is_integer(Wake) andalso Wake > 0 andalso Wake < 1 bsl 62);

@@ -258,6 +258,12 @@ namesake_line(#{data_dir := Dir, name := Name}) ->
         false -> ""
     end.
 
+release_line() ->
+    case quorate_mode:is_release() of
+        true -> "release\n";
+        false -> ""
+    end.
+
 worker(#state{member = #{name := Name}}) ->
     case {quorate_node_table:is_booting() orelse whereis(quorate_agent) =:= undefined,
           quorate_lease_end:is_ahead(), quorate_node_table:members()} of
@@ -302,7 +308,7 @@ open(#state{member = #{daemon_path := Program, data_dir := DataDir} = Member} = 
     Cookies = quorate_cookies:get(),
     try
         true = port_command(Port, [first_cookie_lines(Cookies), epmd_line(), peers_line(),
-                                   namesake_line(Member),
+                                   namesake_line(Member), release_line(),
                                    "node ", atom_to_binary(node()), "\nworker starting\n"])
     catch
         error:badarg -> true % It is gone already; its exit status follows.

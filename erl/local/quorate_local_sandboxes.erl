@@ -242,7 +242,7 @@ revert(Id, At, Given, From, All) ->
     {Stored, Options} = stored(Id, All),
     #entry{status = Status, waiting = Waiting} = Before = existing(Id, All),
     Entry = Before#entry{revert = quorate_local_history:find(Stored, At, Options),
-                     hold_timers = maps:get(hold_timers, Given, false),
+                     hold_timers = maps:get(hold_timers, Given, true),
                      waiting = [From | Waiting], failures = 0},
     case Status of
         starting -> {{error, busy}, All};

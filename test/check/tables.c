@@ -72,7 +72,7 @@ static void print_settings(void)
 static void print_option(bool is_shared, const char *name, char letter,
                          const char *variable, const char *text)
 {
-    if (is_shared != (variable != NULL)) {
+    if (text == NULL || is_shared != (variable != NULL)) {
         return;
     }
     (void)printf("| `--");

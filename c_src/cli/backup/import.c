@@ -282,6 +282,8 @@ int import_select_states(struct import *import)
     return import_select(import);
 }
 
+#define NEVER_MS (UINT64_C(1) << 52)
+
 /* Its timers count from the time in `restored` (quorate_tree_origin.erl). */
 static bool is_tree_with_timers(const struct backup_record *record)
 {
@@ -289,11 +291,24 @@ static bool is_tree_with_timers(const struct backup_record *record)
            term_has(record->sandbox.options, "timers");
 }
 
+void import_choose_work(struct import *import, bool is_copy)
+{
+    const struct options_local *local = &import->job->options->local;
+
+    import->runs_work = local->run_work != 0;
+    import->cutoff_ms = import->runs_work ? 0 : sys_wall_ms();
+    import->drops_timers =
+        local->no_timers != 0 || (is_copy && local->with_timers == 0);
+}
+
 /* The server wakes to report its work, and to project its state again. */
 int import_hold_work(const struct import *import, bool is_copy,
                      struct backup_record *record, struct buf *options)
 {
-    struct outbox_hold hold = {.kind = is_copy ? OUTBOX_COPY : OUTBOX_BACKUP};
+    struct outbox_hold hold = {.kind = import->runs_work ? OUTBOX_RUN
+                                       : is_copy         ? OUTBOX_COPY
+                                                         : OUTBOX_BACKUP};
+    uint64_t cutoff_ms = import->cutoff_ms;
     bool has_work;
     int rv;
 
@@ -305,13 +320,18 @@ int import_hold_work(const struct import *import, bool is_copy,
     if (has_work || is_tree_with_timers(record)) {
         hold.number = sys_wall_ms();
     }
+    /* A tree has its timers in its state, so it sets them all aside itself. */
+    if (is_copy && import->drops_timers && tree_spec_is(record->sandbox.spec)) {
+        cutoff_ms = NEVER_MS;
+    }
     if (outbox_lacks_cutoff(record->sandbox.spec, record->sandbox.options,
-                            import->cutoff_ms)) {
-        hold.cutoff_ms = import->cutoff_ms;
+                            cutoff_ms)) {
+        hold.cutoff_ms = cutoff_ms;
     }
     if (outbox_hold_is_empty(hold)) {
         return 0;
     }
+    import->job->holds_work |= !is_copy;
     rv = outbox_add_hold(record->sandbox.options, hold, options);
     record->sandbox.options = buf_bytes(options);
     if (has_work && !is_copy && record->sandbox.status == BACKUP_SLEEPING) {
@@ -328,7 +348,7 @@ int import_copy_state(struct import *import, struct bytes id,
     buf_clear(value);
     buf_put_bytes(value, state);
     rv = buf_error(value);
-    if (rv != 0 || import->job->options->local.no_timers == 0) {
+    if (rv != 0 || !import->drops_timers) {
         return rv;
     }
     rv = timers_remove(value);
@@ -347,8 +367,8 @@ struct comparison {
     struct bytes after; /* the ids up to it are restored */
 };
 
-/* A restore that began with --hold-timers continues with it. Returns false if
- * it has the flag now, but imported this server without it. */
+/* A restore that began with a hold continues with it. Returns false if it holds
+ * the work now, but imported this server with --run-work. */
 static bool follow_cutoff(struct import *import, size_t index,
                           const struct backup_record *record)
 {
@@ -357,8 +377,9 @@ static bool follow_cutoff(struct import *import, size_t index,
 
     (void)import_entry(import, index, &saved);
     if (found_ms > term_get_u64(saved.sandbox.options, "timers_held")) {
-        import->cutoff_ms = u64_max(import->cutoff_ms, found_ms);
-        import->is_lossless = false;
+        import->cutoff_ms =
+            u64_max(import->cutoff_ms, u64_min(found_ms, sys_wall_ms()));
+        import->is_lossless = import->runs_work = false;
         return true;
     }
     return !outbox_lacks_cutoff(saved.sandbox.spec, saved.sandbox.options,
@@ -368,7 +389,7 @@ static bool follow_cutoff(struct import *import, size_t index,
 /* Keeps what an interrupted restore of this backup has completed, and removes
  * what doesn't belong here. Nothing tells whether a copy has its state, so
  * copies are imported again. Nor does anything tell whether a sandbox was
- * imported with its timers, so --no-timers begins again. */
+ * imported with its timers, so a restore that drops them begins again. */
 static int compare(void *arg, const struct listed_record *listed)
 {
     const struct comparison *comparison = (const struct comparison *)arg;
@@ -384,9 +405,9 @@ static int compare(void *arg, const struct listed_record *listed)
     if (manifest_part_of(&import->reader.manifest, record) == import->part &&
         import_find(import, record, &index) == 0 &&
         import->progress[index] != IMPORT_LEFT_OUT &&
-        (is_copy || (record->created_epoch >= comparison->since &&
-                     follow_cutoff(import, index, record) &&
-                     import->job->options->local.no_timers == 0))) {
+        (is_copy ||
+         (record->created_epoch >= comparison->since &&
+          follow_cutoff(import, index, record) && !import->drops_timers))) {
         if (!is_copy && record->sandbox.status != BACKUP_IMPORTING) {
             import->progress[index] = IMPORT_DONE;
             import->earlier++;

@@ -20,9 +20,11 @@ struct import {
     struct map places[2];
     uint8_t *progress;  /* owned; for each place */
     uint64_t run;       /* 0: into a running cluster */
-    uint64_t cutoff_ms; /* of --hold-timers; or 0 */
-    bool is_lossless;   /* the first restore of a final backup */
-    bool is_of_states;  /* import_select_states() */
+    uint64_t cutoff_ms; /* up to which timers count as overdue; or 0 */
+    bool runs_work;     /* --run-work */
+    bool drops_timers;
+    bool is_lossless;  /* the first restore of a final backup */
+    bool is_of_states; /* import_select_states() */
     /* The results. */
     uint64_t done; /* entries that were written */
     uint64_t sandboxes;
@@ -74,13 +76,16 @@ struct manifest_entry import_entry(const struct import *import, size_t index,
 /* Leaves out a selected sandbox, with a warning and the exit code 1. */
 void import_skip(struct import *import, size_t index, const char *why);
 
+/* Decides from the command line what becomes of jobs, messages and timers. */
+void import_choose_work(struct import *import, bool is_copy);
+
 /* Has a server hold the work in its outbox, unless no write is lost. The record
  * then borrows its options from `options`, which the caller closes. */
 [[nodiscard]] int import_hold_work(const struct import *import, bool is_copy,
                                    struct backup_record *record,
                                    struct buf *options);
 
-/* Replaces `value` by a stored state, without its timers under --no-timers. */
+/* Replaces `value` by a stored state, without its timers if it drops them. */
 [[nodiscard]] int import_copy_state(struct import *import, struct bytes id,
                                     struct bytes state, struct buf *value);
 

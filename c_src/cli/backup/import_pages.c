@@ -7,7 +7,7 @@
 enum {
     WINDOW = 8, /* pages under way */
     SMALL_SIZE_MAX = 64 * 1024,
-    /* One more sandbox fits, even if --no-timers enlarges its state. */
+    /* One more sandbox fits, even if dropping timers enlarges its state. */
     PAGE_FULL =
         IMPORT_PAGE_SIZE_MAX - BACKUP_RECORD_SIZE_MAX - 2 * SMALL_SIZE_MAX,
 };

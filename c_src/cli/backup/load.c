@@ -146,7 +146,7 @@ static int write_sandbox(void *arg, size_t index)
     rv = rv != 0 ? rv
                  : import_copy_state(import, state.record.id, state.value,
                                      &loading->value);
-    if (rv == 0 && loading->job->options->local.no_timers == 0) {
+    if (rv == 0 && !import->drops_timers) {
         rv = timers_return(&loading->value, now_ms);
         rv = rv != 0 ? rv : timers_read(state.timers, now_ms, &timers);
     }
@@ -253,7 +253,10 @@ static int load(struct backup_job *job)
     enforced_init(&loading.policies);
     buf_init(&loading.file, FILE_SIZE_MAX);
     buf_init(&loading.value, CHAIN_SINGLE_SIZE_MAX);
-    rv = rv != 0 ? rv : import_select_states(import);
+    if (rv == 0) {
+        import_choose_work(import, true);
+        rv = import_select_states(import);
+    }
     rv = rv != 0 ? rv
                  : policies_read(&import->reader.manifest, &loading.policies);
     rv = rv != 0 ? rv : write_directory(&loading, job->options->local.dir);

@@ -200,9 +200,10 @@ static int find_lossless(struct restoration *restoration)
     bool is_final = false;
     int rv = list_marks(restoration, &is_final);
 
-    restoration->import.is_lossless = is_final &&
-                                      count_restores(restoration) <= 1 &&
-                                      restoration->import.cutoff_ms == 0;
+    if (is_final && count_restores(restoration) <= 1) {
+        restoration->import.is_lossless = true;
+        restoration->import.cutoff_ms = 0;
+    }
     return rv;
 }
 
@@ -433,6 +434,7 @@ static int restore_cluster(struct restoration *restoration)
         put_result(restoration, epoch);
         return 0;
     }
+    job->holds_work = false;
     return backup_fail(job, rv,
                        "%sThe restore is incomplete, and no sandbox runs; "
                        "repeat the command%s",
@@ -451,7 +453,9 @@ static int check_options(struct options *options, struct buf *error)
         buf_printf(error, "--no-timers needs --copy, --sandbox or --prefix");
         return ERR_BADARG;
     }
-    return 0;
+    return question_check(
+        local->with_timers == 0 || local->copy != 0, error,
+        "--with-timers needs --copy; other restores always keep the timers");
 }
 
 static int restore(struct backup_job *job)
@@ -468,10 +472,8 @@ static int restore(struct backup_job *job)
     rv = rv != 0 ? rv
                  : cluster_view_await(job->session, job->options->timeout_ms,
                                       &restoration.target);
-    if (rv == 0 && local->hold_timers != 0) {
-        restoration.import.cutoff_ms = sys_wall_ms();
-    }
     if (rv == 0) {
+        import_choose_work(&restoration.import, local->copy != 0);
         rv = backup_has_selection(job) && local->copy == 0
                  ? sandboxes_restore(&restoration.import, &restoration.target)
                  : restore_cluster(&restoration);

@@ -5,6 +5,7 @@
 #include "cli/backup/export.h"
 #include "cli/backup/policies.h"
 #include "cli/backup/transfer.h"
+#include "registry/outbox.h"
 
 #include <inttypes.h>
 
@@ -160,9 +161,9 @@ static int replace_state(struct import *import, size_t index)
     buf_init(&about, ABOUT_SIZE_MAX);
     map = term_map_begin(&about);
     pair_string(&map, "backup", import->reader.summary.name.text);
-    if (import->cutoff_ms != 0) {
-        pair_bool(&map, "hold_timers", true);
-    }
+    pair_bool(&map, import->runs_work ? "run_work" : "hold_timers", true);
+    job->holds_work |= outbox_lacks_cutoff(
+        record.sandbox.spec, bytes_of(NULL, 0), import->cutoff_ms);
     copy.copy.about = buf_bytes(&about);
     rv = buf_error(&about);
     rv = rv != 0 ? rv : backup_reader_state(&import->reader, &entry, &state);

@@ -3,6 +3,7 @@
 
 #include "base/err.h"
 #include "cli/client/destructive.h"
+#include "cli/client/held_work.h"
 #include "cli/tables.h"
 #include "settings/value.h"
 #include "store/clock.h"
@@ -270,6 +271,12 @@ int backup_job_run(const struct options *options)
     buf_close(&job.error);
     buf_close(&job.rows);
     buf_close(&result);
+    if (job.holds_work) {
+        held_work_tell(options, options->local.sandbox_count == 1 &&
+                                        options->local.prefix == NULL
+                                    ? options->local.sandbox_ids[0]
+                                    : NULL);
+    }
     if (rv != 0) {
         return (int)exit_code_of(rv);
     }

@@ -23,6 +23,7 @@ struct backup_job {
     bool has_progress;      /* a terminal shows it in an unfinished line */
     struct term_map result; /* printed at the end, unless it is empty */
     struct buf rows;        /* of a list, still without its end */
+    bool holds_work;        /* it ends with held_work_tell() */
     bool has_warning;       /* the exit code is 1 */
 };
 

@@ -215,8 +215,8 @@ void jobs_tell(struct bytes map, const char *form)
     buf_close(&text);
 }
 
-static struct term_map begin_call(struct client *client, const char *name,
-                                  bool is_action)
+struct term_map jobs_begin_call(struct client *client, const char *name,
+                                bool is_action)
 {
     struct term_map map;
 
@@ -226,6 +226,16 @@ static struct term_map begin_call(struct client *client, const char *name,
     pair_string(&map, "do", name);
     pair_bool(&map, "details", true);
     return map;
+}
+
+void jobs_follow(struct client *client, bool stops)
+{
+    struct bytes result = jobs_result(client);
+    struct term_map map =
+        jobs_begin_call(client, stops ? "stop" : "list", stops);
+
+    pair_binary(&map, "run", term_get_binary(result, "run"));
+    pair_binary(&map, "worker", term_get_binary(result, "worker"));
 }
 
 /* The errors of a worker are {Kind, Message}. */
@@ -277,7 +287,8 @@ static void catch_signals(void)
 enum cli_exit jobs_carry_out(struct client *client,
                              const struct jobs_request *request)
 {
-    struct term_map map = begin_call(client, request->name, request->is_action);
+    struct term_map map =
+        jobs_begin_call(client, request->name, request->is_action);
     enum cli_exit code;
     bool is_stopping = false;
 
@@ -302,9 +313,7 @@ enum cli_exit jobs_carry_out(struct client *client,
 
         tell_progress(result, request);
         is_stopping |= stops;
-        map = begin_call(client, stops ? "stop" : "list", stops);
-        pair_binary(&map, "run", term_get_binary(result, "run"));
-        pair_binary(&map, "worker", term_get_binary(result, "worker"));
+        jobs_follow(client, stops);
         code = send_call(client);
     }
     return code;

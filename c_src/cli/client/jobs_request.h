@@ -19,6 +19,12 @@ struct jobs_request {
 /* The `read_words` of these commands. */
 [[nodiscard]] int jobs_read_words(struct options *options, struct buf *error);
 
+/* Make the call of a request, whose map takes further keys; and the call that
+ * asks again after a `pending` answer, or stops that action. */
+struct term_map jobs_begin_call(struct client *client, const char *name,
+                                bool is_action);
+void jobs_follow(struct client *client, bool stops);
+
 /* Waits for the result, and prints the progress, or why there is no result. */
 [[nodiscard]] enum cli_exit jobs_carry_out(struct client *client,
                                            const struct jobs_request *request);

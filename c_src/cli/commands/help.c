@@ -216,7 +216,8 @@ void options_help(struct buf *text, enum options_command topic)
     for (int i = 0; i < CLI_OPTION_COUNT; i++) {
         if (i == CLI_OPTION_TIMEOUT && command->question != NULL) {
             put_timeout(text, topic);
-        } else if (command->needs[i] != CLI_REFUSED) {
+        } else if (command->needs[i] != CLI_REFUSED &&
+                   cli_option((enum cli_option_id)i)->help != NULL) {
             put_option(text, (enum cli_option_id)i);
         }
         if (i == CLI_OPTION_TARGET && settings == OPTIONS_SHARED_SETTINGS) {

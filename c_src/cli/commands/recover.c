@@ -4,6 +4,7 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "cli/client/held_work.h"
 #include "cli/commands/local.h"
 #include "cli/output/recover_show.h"
 #include "node/audit_log/audit_log.h"
@@ -49,7 +50,9 @@ static int apply(struct recover *recover, const struct options *options,
     const struct survivor *target = &recover->survivors[0];
     struct recover_request request = {.cluster = options->local.cluster,
                                       .position = options->local.position,
-                                      .behind = options->local.behind};
+                                      .behind = options->local.behind,
+                                      .runs_work =
+                                          options->local.run_work != 0};
     char name[SETTINGS_NAME_SIZE_MAX + 1];
     int rv = 0;
 
@@ -78,6 +81,10 @@ static int apply(struct recover *recover, const struct options *options,
                  "automatically\n"
                  "keep their old directories, which may have the only copies "
                  "of states\n");
+    if (!request.runs_work) {
+        (void)printf("work that may have run before is held; once the workers "
+                     "are back, " HELD_WORK_COMMANDS "\n");
+    }
     return 0;
 }
 

@@ -4,6 +4,7 @@
 #include "base/err.h"
 #include "cli/arguments/state_at.h"
 #include "cli/client/client.h"
+#include "cli/client/held_work.h"
 #include "cli/client/state_previous.h"
 #include "cli/commands.h"
 #include "cli/output/refusal.h"
@@ -99,7 +100,11 @@ static void put_revert(struct member_call *call, const struct options *options)
 
     put_id_and_at(call, options);
     map = call_options(call, options->timeout_ms);
-    pair_bool(&map, "hold_timers", true);
+    if (options->local.run_work != 0) {
+        pair_bool(&map, "run_work", true);
+    } else {
+        pair_bool(&map, "hold_timers", true);
+    }
 }
 
 /* --- Answers -------------------------------------------------------------- */
@@ -340,6 +345,9 @@ int state_revert_run(const struct options *options)
         code = finish(&client, ask(&client, &state_revert_question));
     }
     ask_close(&client);
+    if (code == CLI_EXIT_OK) {
+        held_work_tell(options, options->local.words[0]);
+    }
     return (int)code;
 }
 

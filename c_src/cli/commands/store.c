@@ -4,6 +4,7 @@
  * until it says that it is done, so they can be interrupted and repeated. */
 #include "base/err.h"
 #include "cli/client/client.h"
+#include "cli/client/held_work.h"
 #include "cli/client/job.h"
 #include "cli/commands.h"
 #include "cli/output/refusal.h"
@@ -37,36 +38,19 @@ const struct question store_status_question = {.module = "store_manager",
                                                .name = "store",
                                                .judge = judge_status};
 
-static const char *work_text(bool holds_work, bool holds_timers)
+static const char *work_text(bool is_held)
 {
-    if (holds_timers) {
-        return "Jobs and messages in the database are held, and so are those "
-               "that overdue timers start; see `quorate work list`.";
-    }
-    return holds_work
-               ? "Jobs and messages in the database are held; see "
-                 "`quorate work list`. Overdue timers start theirs "
-                 "again; --hold-timers would have held them."
-               : "If the database has lost commits, finished jobs and "
-                 "messages may repeat; --hold-timers would have held them.";
-}
-
-static void put_hold(struct term_map *map, const struct options_local *local)
-{
-    if (local->hold_timers != 0) {
-        pair_bool(map, "hold_timers", true);
-    } else if (local->hold_work != 0) {
-        pair_bool(map, "hold_work", true);
-    }
+    return is_held ? "Jobs and messages in the database are held, and so are "
+                     "those that overdue timers start; see `quorate work list`."
+                   : "No work is held, so if the database has lost commits, "
+                     "finished jobs and messages may repeat.";
 }
 
 static void put_accept(struct member_call *call, const struct options *options)
 {
-    if (options->local.hold_work != 0 || options->local.hold_timers != 0) {
-        struct term_map map = term_map_begin(call_argument(call));
+    struct term_map map = term_map_begin(call_argument(call));
 
-        put_hold(&map, &options->local);
-    }
+    pair_bool(&map, "hold_timers", options->local.run_work == 0);
 }
 
 static void put_dry_run(struct member_call *call, const struct options *options)
@@ -81,8 +65,7 @@ static const char *accepted_work(struct bytes answer)
 {
     return term_get_bool(answer, "dry_run")
                ? "Nothing was changed."
-               : work_text(term_get_bool(answer, "work_held"),
-                           term_get_bool(answer, "timers_held"));
+               : work_text(term_get_bool(answer, "work_held"));
 }
 
 /* The identifier is a string, since many readers of JSON round such a number.
@@ -191,6 +174,9 @@ int store_accept_run(const struct options *options)
         code = client_print(options, buf_bytes(&client.answer));
     }
     ask_close(&client);
+    if (code == CLI_EXIT_OK && !is_dry) {
+        held_work_tell(options, NULL);
+    }
     return (int)code;
 }
 
@@ -333,9 +319,7 @@ static int refuse_unconfirmed(struct backup_job *job)
     buf_printf(&job->error,
                "the old cluster may still run where nobody reaches it. Make "
                "sure that all its members and workers are gone, and confirm "
-               "that with --cluster ID. After a restore of the database, add "
-               "--hold-timers, or finished jobs and messages may repeat. The "
-               "database has:");
+               "that with --cluster ID. The database has:");
     TERM_FOREACH (row, others) {
         describe_cluster(job, row);
     }
@@ -353,9 +337,8 @@ static void put_adoption(struct backup_job *job, struct bytes map)
         copy_key(job, map, keys[i]);
     }
     pair_u64(&job->result, "duration_ms", backup_job_ms(job));
-    pair_string(&job->result, "work",
-                work_text(job->options->local.hold_work != 0,
-                          job->options->local.hold_timers != 0));
+    job->holds_work = term_get_bool(map, "work_held");
+    pair_string(&job->result, "work", work_text(job->holds_work));
     if (term_get_bool(map, "server_changed")) {
         pair_string(&job->result, "warning",
                     "The exit code is 1 because this is another server, which "
@@ -383,7 +366,10 @@ static int adopt(struct backup_job *job)
 
         pair_string(&args, "cluster", local->cluster);
         pair_bool(&args, "force", local->force != 0);
-        put_hold(&args, local);
+        /* Only an explicit hold fails if an earlier command had none. */
+        if (local->run_work + local->hold_timers + local->hold_work != 0) {
+            pair_bool(&args, "hold_timers", local->run_work == 0);
+        }
         rv = call(job, "still_active", 0, &map);
         if (rv == 0 && term_get_bool(map, "done")) {
             put_adoption(job, map);

@@ -118,12 +118,12 @@ static const struct advice general[] = {
     {"not_suspect", NULL, CLI_EXIT_CONFIG,
      "there is nothing to accept; see `quorate store status`"},
     {"already_adopted", NULL, CLI_EXIT_CONFIG,
-     "these states were adopted without --hold-timers, so their work may have "
+     "these states were adopted without a hold, so their work may have "
      "run; to hold it, restore the database again, and start the nodes with "
      "await_restore"},
     {"old_schema", NULL, CLI_EXIT_CONFIG,
      "the role may not change the table for holds; let it own the schema "
-     "quorate, and restart the nodes"},
+     "quorate, and restart the nodes; or give --run-work"},
     {"not_held", NULL, CLI_EXIT_CONFIG,
      "no earlier cluster's states hold this cluster; see `quorate store "
      "status`"},

@@ -197,6 +197,7 @@ static const struct field backup_options[] = {
 static const struct field store_options[] = {
     {.key = "hold_work", .put = put_value},
     {.key = "hold_timers", .put = put_value},
+    {.key = "run_work", .put = put_value},
     {.key = "dry_run", .put = put_value},
     {.key = "cluster", .put = put_value},
     {.key = "force", .put = put_value},

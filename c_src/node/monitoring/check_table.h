@@ -68,20 +68,19 @@
           "cluster of the same name.",                                         \
           "It is not ready, and calls that create a sandbox return `busy`.",   \
           "If the earlier cluster runs, connect the nodes. If it is gone, "    \
-          "run `quorate store adopt`; after a restore of the database, "       \
-          "finished jobs and messages may repeat, unless you add "             \
-          "`--hold-timers`. To leave its states unused, run `quorate store "   \
-          "start-empty`.")                                                     \
+          "run `quorate store adopt`. On a copy of its database, or to leave " \
+          "its states unused, run `quorate store start-empty`.")               \
     CHECK(postgres_suspect, CLUSTER, CRITICAL, 0,                              \
           "PostgreSQL has failed over or was restored, and may lack "          \
           "acknowledged states.",                                              \
           "Sandboxes keep running. Saves and starts return "                   \
           "`store_unavailable` until a person decides.",                       \
           "If the server has all commits, or you can bring back one that "     \
-          "has, run `quorate store accept`: that loses nothing. Otherwise "    \
-          "stop all nodes, and run `quorate store adopt --hold-timers` on "    \
-          "a new cluster: all states go back to the same moment. Accepting "   \
-          "with `--hold-timers` needs no restart, but repeats later "          \
+          "has, run `quorate store accept --run-work`: that loses nothing. "   \
+          "Otherwise "                                                         \
+          "stop all nodes, and run `quorate store adopt` on a new cluster: "   \
+          "all states go back to the same moment. Accepting needs no "         \
+          "restart, but repeats later "                                        \
           "deletions, which can lose messages; `--dry-run` counts them.")      \
     CHECK(postgres_fenced, CLUSTER, CRITICAL, 0,                               \
           "Another cluster has adopted this cluster's states in PostgreSQL, "  \
@@ -90,8 +89,7 @@
           "an adoption, the sandboxes with states there stop.",                \
           "Stop all members and workers. If their data is older, start them "  \
           "on their newest directories, or on new directories and run "        \
-          "`quorate store adopt`. If the database has gone back, add "         \
-          "`--hold-timers`, or finished work may repeat. Keep the old "        \
+          "`quorate store adopt`. Keep the old "                               \
           "directories: they have the states that are not in PostgreSQL.")     \
     CHECK(postgres_unavailable, MEMBER, CRITICAL, 2000,                        \
           "This member can't use PostgreSQL.",                                 \
@@ -122,8 +120,7 @@
           "If the cluster loses its majority, it waits for a person.",         \
           "Remove the cause that the finding names. If the majority is "       \
           "gone, start the missing members again, or start a new cluster "     \
-          "and run `quorate store adopt`. If commits are lost, add "           \
-          "`--hold-timers`, or finished work may repeat.")                     \
+          "and run `quorate store adopt`.")                                    \
     CHECK(member_down, CLUSTER, WARNING, 0,                                    \
           "The host of this member answers, but no member listens "            \
           "there.",                                                            \
@@ -739,7 +736,8 @@
           "records, and run `quorate work release` or `quorate work "          \
           "discard`, each with `--kind`. After an adoption, release the "      \
           "messages, because their senders count on them; the jobs that "      \
-          "they start get new ids.")                                           \
+          "they start get new ids. For the timers of a tree, call "            \
+          "`Quorate.Tree.resend/2` or `discard/2`.")                           \
     SHARE(work_replaced, reported_servers, MEMBER, NOTE, 0,                    \
           "A timer of a server has replaced an unfinished job or task three "  \
           "times in a row.",                                                   \
@@ -761,7 +759,7 @@
     SHARE(tree_states_set_aside, reported_trees, MEMBER, NOTE, 0,              \
           "A tree has saved states that none of its children has taken, "      \
           "messages that keep crashing a child, or timers that "               \
-          "`--hold-timers` has held.",                                         \
+          "a restore or a revert has held.",                                   \
           "They stay stored with the tree.",                                   \
           "List them with `Quorate.Tree.info/1`, then delete those that you "  \
           "don't need with `Quorate.Tree.discard/2`. "                         \

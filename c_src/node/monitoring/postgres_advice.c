@@ -42,18 +42,16 @@ static const struct {
      .applies = postgres_lacks_commits,
      .meaning = "PostgreSQL lacks commits that it had acknowledged.",
      .advice = "If a server has them, bring it back, and run `quorate store "
-               "accept`: that loses nothing. Otherwise stop all nodes, start a "
+               "accept --run-work`: that loses nothing. Otherwise stop all "
+               "nodes, start a "
                "new cluster with `await_restore`, and adopt: all states in the "
                "database go back to the same moment, and those on the members "
-               "are lost. Last, `quorate store accept --hold-timers` needs no "
+               "are lost. Last, `quorate store accept` needs no "
                "restart, but mixes two moments and repeats later deletions, "
                "which can lose messages; `--dry-run` counts them."},
     {.check = "restore_incomplete",
      .applies = postgres_is_held,
-     .advice =
-         "Run `quorate backup restore`, or `quorate store adopt`. After "
-         "a restore of the database, add `--hold-timers` to the latter, or "
-         "finished work may repeat."},
+     .advice = "Run `quorate backup restore`, or `quorate store adopt`."},
     {.check = "no_quorum",
      .applies = postgres_can_fail_over,
      .action = "Calls return `no_quorum`. Unless a majority runs elsewhere, a "

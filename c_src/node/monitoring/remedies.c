@@ -33,8 +33,7 @@ static void adopt(const struct node *node, struct buf *text)
 {
     buf_printf(text, "quorate store adopt");
     if (postgres_adoptable(node) != 0) {
-        buf_printf(text, " --cluster %016" PRIx64 " --hold-timers",
-                   postgres_adoptable(node));
+        buf_printf(text, " --cluster %016" PRIx64, postgres_adoptable(node));
     }
 }
 
@@ -103,7 +102,7 @@ static void put_restore(const struct node *node, const struct sandbox *record,
     put_word(text,
              bytes_of_string(used->count > 0 ? used->entries[0].location : ""),
              "URL");
-    buf_printf(text, "%s --sandbox", record->is_lock ? "" : " --hold-timers");
+    buf_printf(text, " --sandbox");
     put_word(text, record->id, "ID");
 }
 

@@ -94,6 +94,12 @@ static void put_losses(const struct pg_job *losses, struct term_map *map)
     etf_put_nil(map->buf);
 }
 
+static bool was_held(const struct node *node)
+{
+    return node->postgres->work_hold.row.cutoff_adopted ==
+           node->machine.database.former_owner;
+}
+
 static void answer_progress(struct node *node, struct request *request)
 {
     static const char *const not_stored[] = {"names", "worker_labels",
@@ -113,6 +119,7 @@ static void answer_progress(struct node *node, struct request *request)
     pair_u64(&map, "copies", node->machine.registry.copy_count);
     pair_u64(&map, "epochs_above", node->machine.backups.since - 1);
     if (losses != NULL) {
+        pair_bool(&map, "work_held", was_held(node));
         put_in_doubt(node, &map);
         put_losses(losses, &map);
     }
@@ -193,15 +200,9 @@ static bool has_begun(const struct node *node, struct bytes name)
 /* An adoption that began without a hold may have run the work already. */
 static void continue_adoption(struct node *node, struct request *request)
 {
-    const struct database *database = &node->machine.database;
-    const struct work_hold *hold = &node->postgres->work_hold;
-    uint64_t adopted = term_get_bool(request->api.meta, "hold_timers")
-                           ? hold->row.cutoff_adopted
-                           : hold->row.adopted;
-
-    if (work_hold_is_asked(request->api.meta) &&
-        hold->generation == database->generation &&
-        adopted != database->former_owner) {
+    if (work_hold_is_asked(request->api.meta) && !was_held(node) &&
+        node->postgres->work_hold.generation ==
+            node->machine.database.generation) {
         request_refuse(node, request, "already_adopted");
     } else {
         answer_progress(node, request);

@@ -148,8 +148,8 @@ static void answer_accept(struct node *node, struct request *request,
 
     pair_u64(&map, "system_identifier", server->system);
     pair_u64(&map, "timeline", server->timeline);
-    pair_bool(&map, "work_held", work_hold_is_asked(options));
-    pair_bool(&map, "timers_held", term_get_bool(options, "hold_timers"));
+    pair_bool(&map, "work_held", work_hold_is_wanted(options));
+    pair_bool(&map, "timers_held", work_hold_is_wanted(options));
     pair_bool(&map, "dry_run", term_get_bool(options, "dry_run"));
     census_put(node, &map);
     request_finish(node, request);

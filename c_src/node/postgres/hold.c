@@ -10,6 +10,7 @@
  * and can join the winner. If both clusters have `postgres_failover`,
  * succession.c decides instead. */
 #include "node/postgres/internal.h"
+#include "takeover/origin.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -41,6 +42,7 @@ static const char *find_obstacle(const struct node *node)
 {
     const struct hold *hold = &node->postgres->hold;
     const struct database_server *now = &node->postgres->watch.look.server;
+    const struct standing me = standing_of(node);
 
     if (succession_applies(node)) {
         return succession_why(node);
@@ -62,6 +64,9 @@ static const char *find_obstacle(const struct node *node)
     }
     if (node->settings->await_restore) {
         return "await_restore is set";
+    }
+    if (origin_obstacle(&hold->first, &me) != NULL) {
+        return origin_obstacle(&hold->first, &me);
     }
     if (hold->count > 1) {
         return "there are several such clusters";
@@ -101,6 +106,7 @@ void hold_plan(struct node *node, struct pg_probe *probe)
         probe->action = PG_ACTION_FENCE;
         probe->subject = node->postgres->hold.first;
         probe->new_owner = rng_next(&node->rng) | 1;
+        work_hold_plan_fence(node, probe);
     }
 }
 
@@ -162,7 +168,7 @@ static void describe(struct node *node)
             hold->why, sizeof(hold->why),
             "the cluster %016" PRIx64
             " has the states in PostgreSQL, and %s%s%s; "
-            "connect to it, check this node's URL, or stop it%s%.150s",
+            "connect to it, check this node's URL, or stop it%s%.220s",
             running->cluster,
             running->silent_ms < ACTIVE_MS ? "is running" : "was just running",
             running->leader[0] != '\0' ? " on " : "", running->leader,
@@ -172,7 +178,7 @@ static void describe(struct node *node)
     }
     (void)snprintf(
         hold->why, sizeof(hold->why),
-        "PostgreSQL has states of the earlier cluster %016" PRIx64 "; %s%.150s",
+        "PostgreSQL has states of the earlier cluster %016" PRIx64 "; %s%.220s",
         hold->first.cluster, obstacle != NULL ? "adopt_after waits: " : "",
         obstacle != NULL ? obstacle
                          : "connect to it, or run `quorate store adopt` or "

@@ -19,7 +19,13 @@
  * look like an outage of the database. */
 enum { TICKS_A_SECOND = 20 };
 
-enum { WHY_SIZE_MAX = 2 * PG_WHY_SIZE_MAX };
+enum { WHY_SIZE_MAX = 3 * PG_WHY_SIZE_MAX };
+
+/* A successor begins this far above the last epoch in the database. Without a
+ * beat the predecessor has started nothing for long, so that needs less than an
+ * operator's adoption. A single node is taken over at each deployment, and its
+ * epochs must stay below 2^53 for JSON. */
+#define SUCCESSOR_EPOCH_MARGIN (UINT64_C(1) << 32)
 
 #define WHY_LOG_IS_OUTDATED                                              \
     "the members' data is older than the database; start them on their " \
@@ -82,6 +88,7 @@ struct rule {
     struct row_sighting last;
     bool is_proposing;
     bool has_lapsed; /* as last logged */
+    bool is_ending;  /* this is the last member, and about to exit */
 };
 
 struct stored {

@@ -58,6 +58,8 @@ void rule_plan(struct node *node, struct pg_probe *probe)
     const struct standing me = standing_of(node);
 
     rule->sent_ms = node->now_ms;
+    probe->in_release = node->in_release;
+    probe->is_stopped = rule->is_ending;
     probe->wants_terms = rule_applies(node);
     if (!rule_applies(node) || !node->postgres->watch.look.has_terms ||
         (probe->action != PG_ACTION_BEAT && probe->action != PG_ACTION_CLAIM)) {
@@ -196,6 +198,19 @@ static bool has_more_to_store(struct node *node)
             eviction_count_buckets(node, BUCKET_UNCHECKED) > 0);
 }
 
+/* Only the users of a service need that record (takeover/origin.h). */
+static bool has_to_record_stop(struct node *node)
+{
+    const struct pg_cluster *row = watch_own_row(node);
+
+    if (!postgres_trusts_service(node) || !postgres_is_available(node) ||
+        row == NULL || row->origin.address == 0 || row->origin.is_stopped) {
+        return false;
+    }
+    node->postgres->watch.wait_ticks = 0;
+    return true;
+}
+
 bool postgres_is_handing_over(struct node *node)
 {
     struct rule *rule = &node->postgres->rule;
@@ -204,10 +219,12 @@ bool postgres_is_handing_over(struct node *node)
     if (!postgres_leads(node) || !is_last_member(node)) {
         return false;
     }
+    rule->is_ending = true;
     if (!node->settings->postgres_failover || now == LEASE_RULE_OFF ||
         registry_count_leases(&node->machine.registry) > 0) {
-        return node->postgres->row_entries.count > 0 &&
-               row_entries_may_write(node);
+        return (node->postgres->row_entries.count > 0 &&
+                row_entries_may_write(node)) ||
+               has_to_record_stop(node);
     }
     if (!postgres_is_available(node)) {
         /* It may be beginning a new generation, after a loss of rows. */

@@ -118,9 +118,9 @@ bool postgres_may_know_more(const struct node *node);
 
 /* Gives the options with which a worker has to read the sandbox's state; valid
  * until the next call. ERR_STORE: they aren't known yet. */
-[[nodiscard]] int postgres_options(struct node *node,
-                                   const struct sandbox *sandbox,
-                                   struct bytes *ret_options);
+[[nodiscard]] int work_hold_options(struct node *node,
+                                    const struct sandbox *sandbox,
+                                    struct bytes *ret_options);
 
 /* Returns the options of a pending hold that a sandbox lacks. */
 struct outbox_hold postgres_missing_mark(const struct node *node,

@@ -26,6 +26,7 @@ struct standing standing_of(const struct node *node)
         .now_ms = node->now_ms,
         .started_ms = node->started_ms,
         .cluster = postgres->cluster,
+        .in_release = node->in_release,
         .log = &machine->database,
         .stored = stored_database(node),
         .epoch = postgres_epoch(node),
@@ -51,6 +52,7 @@ struct standing standing_of(const struct node *node)
         .is_only_voter = membership->voter_count == 1 &&
                          membership->voters[0] == node->self->id,
         .has_member_without_setting = has_member_without_setting(node),
+        .address = postgres->watch.look.address,
         .has_used_database =
             postgres->watch.was_ready || postgres->watch.beat != 0,
         .has_terms = postgres->watch.look.has_terms,

@@ -7,12 +7,6 @@
 
 #include <inttypes.h>
 
-/* The successor begins this far above the last epoch in the database. Without a
- * beat the predecessor has started nothing for long, so that needs less than an
- * operator's adoption. A single node is taken over at each deployment, and its
- * epochs must stay below 2^53 for JSON. */
-#define EPOCH_MARGIN (UINT64_C(1) << 32)
-
 /* --- The row -------------------------------------------------------------- */
 
 const struct pg_cluster *succession_find_row(const struct node *node)
@@ -67,6 +61,9 @@ void succession_plan(struct node *node, struct pg_probe *probe)
     probe->subject.server = succession->last.server;
     probe->new_owner =
         plan == SUCCESSOR_FENCE_HERE ? me.cluster : succession->candidate;
+    if (successor_is_stranger(succession, &me)) {
+        work_hold_plan_fence(node, probe);
+    }
 }
 
 static const char *cause_name(bool is_released)
@@ -94,7 +91,7 @@ static void succeed(struct node *node)
 
     ensure(row->owner == node->postgres->cluster);
     command.type = COMMAND_SUCCEED;
-    command.epoch = adopt_first_epoch(row, EPOCH_MARGIN);
+    command.epoch = adopt_first_epoch(row, SUCCESSOR_EPOCH_MARGIN);
     command.database.was_released = row->terms.was_released;
     command.database.time_ms = u64_max(1, sys_wall_ms());
     command.database.restored_ms = u64_min(row->terms.restored_ms, INT64_MAX);
@@ -112,8 +109,7 @@ const char *succession_why_fenced(const struct node *node)
 {
     return node->postgres->succession.view == ROW_GONE_BACK
                ? "the database has gone back to an earlier cluster; to accept "
-                 "that, start a new node and run `quorate store adopt` with "
-                 "--hold-timers"
+                 "that, start a new node and run `quorate store adopt`"
                : "another cluster has adopted the states";
 }
 

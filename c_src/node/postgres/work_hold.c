@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0
- * `--hold-work`: a database that has gone back has jobs and messages that may
+ * A database that has gone back has jobs and messages that may
  * be done already. A server holds its work when its option `restored` changes
  * (registry/outbox.h), so each server with an outbox has to get that mark.
  *
- *   the hold is stored ──> BIND or ADOPT_BEGIN ──> marks ──> the hold is ended
- *   |<────────────────────────── pending ────────────────────────────>|
+ *   the hold is stored ──> BIND, ADOPT_BEGIN or SUCCEED ──> marks ──> its end
+ *   |<──────────────────────────── pending ──────────────────────────>|
  *
  * Marking millions of servers takes long. So while the hold is pending, members
  * add the mark to the options that they hand to a worker. The hold precedes the
@@ -16,14 +16,16 @@
  * node/states/repair/held_work.c adds it. The hold ends once a whole scan has
  * found none.
  *
- * With `--hold-timers` the hold also has a cutoff, which every server and every
+ * The hold also has a cutoff for overdue timers, which every server and every
  * tree gets in the same way, as its option `timers_held`. */
 #include "base/err.h"
 #include "base/fields.h"
+#include "command/recovery_hold.h"
 #include "etf/term.h"
 #include "node/postgres/internal.h"
 #include "registry/lost_states.h"
 #include "registry/outbox.h"
+#include "takeover/origin.h"
 
 #include <inttypes.h>
 
@@ -33,6 +35,12 @@ bool work_hold_is_asked(struct bytes options)
 {
     return term_get_bool(options, "hold_work") ||
            term_get_bool(options, "hold_timers");
+}
+
+bool work_hold_is_wanted(struct bytes options)
+{
+    return work_hold_is_asked(options) || !(term_has(options, "hold_work") ||
+                                            term_has(options, "hold_timers"));
 }
 
 bool work_hold_refuses(struct node *node, struct request *request)
@@ -57,7 +65,7 @@ bool work_hold_defers(struct node *node, struct request *request, uint64_t key,
     struct work_hold *hold = &node->postgres->work_hold;
     const struct pg_probe *look = &node->postgres->watch.look;
 
-    if (!work_hold_is_asked(request->api.meta) ||
+    if (!work_hold_is_wanted(request->api.meta) ||
         (hold->stored_for == request->number &&
          server_is_same(&hold->stored_on, &look->server))) {
         return false;
@@ -68,9 +76,7 @@ bool work_hold_defers(struct node *node, struct request *request, uint64_t key,
         request_fail(node, request, ERR_BUSY);
     } else {
         hold->wanted = wanted;
-        if (term_get_bool(request->api.meta, "hold_timers")) {
-            hold->wanted.cutoff_ms = sys_wall_ms();
-        }
+        hold->wanted.cutoff_ms = sys_wall_ms();
         hold->wanted_key = key;
         list_append(&hold->asking, &request->queue);
     }
@@ -99,6 +105,32 @@ void work_hold_plan(struct node *node, struct pg_probe *probe)
                node->postgres->watch.look.action == PG_ACTION_BEAT) {
         probe->action = PG_ACTION_END_HOLD;
         probe->subject.work_hold = hold->row;
+    }
+}
+
+void work_hold_plan_fence(const struct node *node, struct pg_probe *probe)
+{
+    const struct standing me = standing_of(node);
+
+    if (origin_needs_marker(&probe->subject, &me)) {
+        probe->unless_original = (struct pg_work_hold){
+            .epoch = probe->subject.epoch + SUCCESSOR_EPOCH_MARGIN,
+            .cutoff_ms = sys_wall_ms()};
+    }
+}
+
+static void tell_of_fence(const struct pg_probe *probe)
+{
+    for (uint32_t i = 0; i < probe->count; i++) {
+        const struct pg_cluster *row = &probe->clusters[i];
+
+        if (row->key == probe->subject.key &&
+            row->work_hold.adopted == probe->new_owner) {
+            log_line(LOG_WARN, "postgres_holding_work",
+                     "why=\"the database has crashed, failed over or was "
+                     "restored while no member ran, so its waiting work may be "
+                     "done already; see `quorate work list`\"");
+        }
     }
 }
 
@@ -131,6 +163,9 @@ void work_hold_probed(struct node *node, const struct pg_job *job)
     if (job->rv == 0 && job->binding.generation == database->generation &&
         server_is_same(&job->probe->server, &database->server)) {
         read_row(node);
+    }
+    if (job->rv == 0 && job->probe->unless_original.cutoff_ms != 0) {
+        tell_of_fence(job->probe);
     }
     if (job->probe->action != PG_ACTION_HOLD_WORK || request == NULL ||
         request->number != hold->sent_for) {
@@ -200,12 +235,15 @@ struct outbox_hold postgres_missing_mark(const struct node *node,
                : (struct outbox_hold){.number = 0};
 }
 
-int postgres_options(struct node *node, const struct sandbox *sandbox,
-                     struct bytes *ret_options)
+int work_hold_options(struct node *node, const struct sandbox *sandbox,
+                      struct bytes *ret_options)
 {
     struct work_hold *hold = &node->postgres->work_hold;
     uint64_t generation = node->machine.database.generation;
-    const struct outbox_hold mark = postgres_missing_mark(node, sandbox);
+    const struct outbox_hold mark =
+        postgres_lacks_mark(node, sandbox)
+            ? postgres_missing_mark(node, sandbox)
+            : recovery_hold_of(&node->machine, sandbox);
     int rv = 0;
 
     if (hold->generation != generation && sandbox->created_epoch < generation &&

@@ -106,6 +106,7 @@ struct node {
     bool is_beside_lost; /* it is connected to a cluster without a majority */
     bool has_neighbours; /* it is connected to nodes that form a cluster */
     bool has_namesake;   /* its data under another host name lie unused */
+    bool in_release;     /* it is an OTP release */
 
     /* Settings that a small memory has lowered (node/memory/); 0: none. */
     struct {

@@ -301,7 +301,7 @@ void orders_recovered(struct node *node, const struct sandbox *sandbox,
     struct bytes options;
 
     if (agent != NULL && sandbox->status == SANDBOX_STARTING &&
-        postgres_options(node, sandbox, &options) == 0) {
+        work_hold_options(node, sandbox, &options) == 0) {
         /* The time in the queue of recoveries doesn't count. */
         await_effect(node, (struct sandbox_local *)sandbox->user_data);
         send_start(node, agent, sandbox, options, recovered);

@@ -170,7 +170,11 @@ static void keep(struct node *node, struct request *request,
     buf_init(&about, ABOUT_SIZE_MAX);
     map = term_map_begin(&about);
     stored_put_version(pair_key(&map, "revert"), folded->record.version);
-    if (request->api.hold_timers.size > 0) {
+    if (request->api.runs_work) {
+        pair_bool(&map, "run_work", true);
+    } else if (request->api.hold_timers.size == 0) {
+        pair_bool(&map, "hold_timers", true);
+    } else if (!term_is(request->api.hold_timers, "false")) {
         pair_raw(&map, "hold_timers", request->api.hold_timers);
     }
     if (buf_error(&about) != 0 || revert == NULL) {

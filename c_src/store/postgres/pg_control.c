@@ -5,9 +5,12 @@
 #include "store/postgres/internal.h"
 #include "store/postgres/pg_schema.h"
 
+#include <stdio.h>
+
 enum {
     LOCK_ATTEMPTS_MAX = 4,
-    LIST_ROWS_MAX = 400, /* of the greatest size, they fit into an answer */
+    ACTION_SIZE_MAX = 512, /* of its statement */
+    LIST_ROWS_MAX = 400,   /* of the greatest size, they fit into an answer */
     SET_ASIDE_SIZE = 64 * 1024 * 1024, /* for its time limit */
 };
 
@@ -48,6 +51,16 @@ int pg_run_locking(struct pg_link *link, const char *sql,
     " quorate.put_name($1, $7) n"
 #define LEADER_SQL ", quorate.put_leader($1, $8) l"
 
+static void add_array(struct pg_parameters *parameters, const uint64_t *numbers,
+                      size_t count)
+{
+    struct buf *array = pg_add_numbers(parameters, count);
+
+    for (size_t i = 0; i < count; i++) {
+        pg_put_number(array, numbers[i]);
+    }
+}
+
 /* In the order that quorate.put_terms() expects. False: there are none. */
 static bool add_terms(struct pg_parameters *parameters,
                       const struct pg_probe *probe)
@@ -57,16 +70,11 @@ static bool add_terms(struct pg_parameters *parameters,
                                 terms->wait_ms,        terms->is_released,
                                 terms->is_synchronous, terms->restored_ms,
                                 probe->subject.beat,   probe->passed_ms};
-    const size_t count = sizeof(numbers) / sizeof(numbers[0]);
-    struct buf *array;
 
     if (terms->wait_ms == 0) {
         return false;
     }
-    array = pg_add_numbers(parameters, count);
-    for (size_t i = 0; i < count; i++) {
-        pg_put_number(array, numbers[i]);
-    }
+    add_array(parameters, numbers, sizeof(numbers) / sizeof(numbers[0]));
     return true;
 }
 
@@ -126,35 +134,33 @@ static const char *add_hold(struct pg_parameters *parameters,
     pg_add_number(parameters, subject->key);
     pg_add_number(parameters, subject->work_hold.epoch);
     pg_add_number(parameters, subject->work_hold.adopted);
-    if (subject->work_hold.cutoff_ms == 0) {
-        return "SELECT quorate.hold_work($1, $2, $3, $4)";
-    }
     pg_add_number(parameters, subject->work_hold.cutoff_ms);
-    return "INSERT INTO quorate.work_holds AS h"
-           " SELECT $2::bigint, $3::bigint, $4::bigint, true, $5::bigint, $4"
-           " FROM quorate.server(($1::bigint[])[1]) ON CONFLICT (key)"
-           " DO UPDATE SET epoch = greatest($3, h.epoch + 1), adopted = $4,"
-           " pending = true, cutoff_ms = $5, cutoff_adopted = $4";
+    return "SELECT quorate.put_hold($2, $3, $4, $5)"
+           " FROM quorate.server(($1::bigint[])[1])";
 }
 
-/* Only `--hold-timers` needs these columns, so they are no step of pg_schema.c.
- * Release 0.8.0 ignores them. */
-static int add_cutoff_columns(struct pg_link *link, struct pg_probe *probe)
+static bool is_fence(const struct pg_probe *probe)
 {
-    static const char sql[] =
-        "DO $m$ BEGIN PERFORM set_config('lock_timeout', '2s', true);"
-        " ALTER TABLE quorate.work_holds"
-        "  ADD IF NOT EXISTS cutoff_ms bigint,"
-        "  ADD IF NOT EXISTS cutoff_adopted bigint; END $m$";
-    int rv;
+    return probe->action == PG_ACTION_FENCE ||
+           probe->action == PG_ACTION_SUCCEED;
+}
 
-    if (probe->action != PG_ACTION_HOLD_WORK ||
-        probe->subject.work_hold.cutoff_ms == 0) {
-        return 0;
-    }
-    rv = pg_run(link, sql, NULL, 0, NULL);
-    probe->may_not_alter = strcmp(link->code, PG_NO_PRIVILEGE) == 0;
-    return probe->may_not_alter ? ERR_UNSUPPORTED : rv;
+/* Adds the parameter of quorate.put_origin(). */
+static void add_origin(const struct pg_link *link,
+                       struct pg_parameters *parameters,
+                       const struct pg_job *job)
+{
+    const struct pg_probe *probe = job->probe;
+    const uint64_t numbers[] = {
+        is_fence(probe) ? probe->subject.key : job->binding.key,
+        is_fence(probe) ? probe->new_owner : job->binding.owner,
+        link->address,
+        probe->in_release,
+        probe->is_stopped,
+        probe->unless_original.epoch,
+        probe->unless_original.cutoff_ms};
+
+    add_array(parameters, numbers, sizeof(numbers) / sizeof(numbers[0]));
 }
 
 static int act(struct pg_link *link, const struct pg_job *job)
@@ -163,6 +169,7 @@ static int act(struct pg_link *link, const struct pg_job *job)
     const struct pg_cluster *subject = &probe->subject;
     struct pg_parameters parameters;
     uint64_t key = job->binding.key;
+    char with_origin[ACTION_SIZE_MAX];
     const char *sql;
     int rv;
 
@@ -195,6 +202,15 @@ static int act(struct pg_link *link, const struct pg_job *job)
         sql = add_subject(&parameters, probe);
         key = probe->action == PG_ACTION_DROP ? key : subject->key;
     }
+    if (link->has_origins &&
+        (is_fence(probe) || probe->action == PG_ACTION_CLAIM ||
+         probe->action == PG_ACTION_BEAT)) {
+        add_origin(link, &parameters, job);
+        ensure(snprintf(with_origin, sizeof(with_origin),
+                        "%s, quorate.put_origin($%d) o", sql,
+                        parameters.count) < ACTION_SIZE_MAX);
+        sql = with_origin;
+    }
     rv = pg_run_locking(link, sql, &parameters, key, NULL);
     pg_parameters_close(&parameters);
     return rv;
@@ -207,11 +223,13 @@ static int act_and_look(struct pg_link *link, struct pg_job *job)
         pg_disconnect(link);
     }
     if (job->probe->action != PG_ACTION_NONE) {
-        int rv = add_cutoff_columns(link, job->probe);
+        int rv = act(link, job);
 
-        rv = rv != 0 ? rv : act(link, job);
         job->probe->has_acted = rv == 0;
-        if (rv == ERR_CLOSED || (rv == ERR_STORE && !pg_lacks_schema(link))) {
+        job->probe->may_not_alter = job->probe->action == PG_ACTION_HOLD_WORK &&
+                                    strcmp(link->code, PG_NO_PRIVILEGE) == 0;
+        if (rv == ERR_CLOSED || (rv == ERR_STORE && !pg_lacks_schema(link) &&
+                                 !job->probe->may_not_alter)) {
             return rv;
         }
     }

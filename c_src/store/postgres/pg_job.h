@@ -57,11 +57,17 @@ struct pg_probe {
     bool reconnects;       /* the URL may lead to another server by now */
     bool wants_terms;      /* their table is created if it is missing */
     bool must_be_first; /* CLAIM: no new row beside a predecessor or a rival */
+    /* Of this member's origin, which BEAT, CLAIM, FENCE and SUCCEED store. */
+    bool in_release;
+    bool is_stopped;
+    /* FENCE, SUCCEED: stored if it has a cutoff, and the marker is missing. */
+    struct pg_work_hold unless_original;
     /* Results. */
+    uint64_t address; /* pg_url_address() */
     bool has_acted;
     bool may_not_alter;  /* HOLD_WORK: the role can't add the cutoff */
     bool has_terms;      /* their table exists */
-    bool has_work_holds; /* likewise */
+    bool has_work_holds; /* likewise, with its functions */
     struct database_server server;
     bool is_stalled; /* commits wait for a standby */
     uint32_t count;

@@ -347,6 +347,7 @@ static int connect_link(struct pg_link *link)
                                       pg_url_mode((const char *)url.data),
                                       NULL};
 
+        link->address = pg_url_address((const char *)url.data);
         link->conn = libpq.connect_start(keys, values, 1);
     }
     buf_wipe(&url);

@@ -25,10 +25,12 @@ struct pg_link {
     const char *url_file;
     const atomic_bool *is_closing; /* ends a wait */
     struct pg_conn *conn;          /* NULL: not connected */
+    uint64_t address;              /* of that connection: pg_url_address() */
     enum pg_login login;           /* the last, until it is taken */
     bool is_unconfirmed;           /* the commit of this statement */
     bool has_terms;                /* the schema, at the last look */
     bool has_leaders;              /* ... and the other tables of that step */
+    bool has_origins;              /* likewise */
     uint64_t
         waited_ms; /* for answers, beyond the time that their sizes allow */
     bool may_not_create;    /* this connection's role was refused a migration */

@@ -13,12 +13,12 @@ enum {
     COLUMN_CLUSTER,
     COLUMN_NAME,
     COLUMN_TERMS,
-    COLUMN_WORK_HOLD,
+    COLUMN_WORK_HOLD, /* and the origin */
     COLUMN_LEADER,
 };
 
 /* Bits of COLUMN_SCHEMA: the steps that a schema may lack. */
-enum { HAS_SUPPORT = 1, HAS_TERMS = 2, HAS_LEADERS = 4 };
+enum { HAS_SUPPORT = 1, HAS_TERMS = 2, HAS_LEADERS = 4, HAS_ORIGINS = 8 };
 
 /* clang-format off */
 #define NUMBERS(list) " array_to_string(ARRAY[" list "]::bigint[], ' ', '')"
@@ -31,7 +31,8 @@ enum { HAS_SUPPORT = 1, HAS_TERMS = 2, HAS_LEADERS = 4 };
     "WITH s AS (SELECT * FROM quorate.server($1)) "                          \
     "SELECT" HAS("partition_support") " *" HAS("mark_support")               \
     " *" HAS("short_write_support")                                          \
-    " + 2 *" HAS("terms") " + 4 *" HAS("leaders") " v,"                      \
+    " + 2 *" HAS("terms") " + 4 *" HAS("leaders")                            \
+    " + 8 *" HAS("origins") " v,"                                            \
     NUMBERS("s.system_id, s.timeline, s.synchronous,"                        \
         " (s.synchronous > 0 AND EXISTS (SELECT FROM pg_stat_activity"       \
         "  WHERE wait_event = 'SyncRep' AND usename = session_user"          \
@@ -57,26 +58,33 @@ enum { HAS_SUPPORT = 1, HAS_TERMS = 2, HAS_LEADERS = 4 };
     " LEFT JOIN quorate.terms t ON t.key = c.key AND t.owner = c.owner"      \
     " AND t.generation = c.generation"
 
-/* A leader of 0.7.0 beats without renewing the row of its predecessor. The
- * first `--hold-timers` adds two columns; to_json() works without them. */
-#define LEADERS "," NUMBERS("h.epoch, h.adopted, h.pending::int,"            \
-    " to_json(h) ->> 'cutoff_ms', to_json(h) ->> 'cutoff_adopted'")          \
+/* A leader of an earlier release beats without renewing the rows of `leaders`
+ * or `origins`. A schema may get the two columns of the cutoff only with its
+ * first hold; to_json() works without them. */
+#define LEADERS(more) "," NUMBERS("h.epoch, h.adopted, h.pending::int,"      \
+    " to_json(h) ->> 'cutoff_ms', to_json(h) ->> 'cutoff_adopted'" more)     \
     " h, l.place l"
 #define JOIN_LEADERS                                                         \
     " LEFT JOIN quorate.work_holds h ON h.key = c.key"                       \
     " LEFT JOIN quorate.leaders l ON l.key = c.key AND l.owner = c.owner"    \
     " AND l.key <> $2 AND l.seen > c.seen - interval '20 s'"
+#define ORIGINS LEADERS(", o.address, o.in_release::int, o.stopped::int")
+#define JOIN_ORIGINS JOIN_LEADERS                                            \
+    " LEFT JOIN quorate.origins o ON o.key = c.key AND o.owner = c.owner"    \
+    " AND o.seen > c.seen - interval '20 s'"
+
+#define LOOK_WITH(link, columns, joins)                                      \
+    ((link)->has_terms ? LOOK_SQL(TERMS columns, JOIN_TERMS joins)           \
+                       : LOOK_SQL(" NULL t" columns, joins))
 /* clang-format on */
 
 static const char *sql_for(const struct pg_link *link)
 {
-    if (link->has_terms) {
-        return link->has_leaders
-                   ? LOOK_SQL(TERMS LEADERS, JOIN_TERMS JOIN_LEADERS)
-                   : LOOK_SQL(TERMS, JOIN_TERMS);
+    if (link->has_origins) {
+        return LOOK_WITH(link, ORIGINS, JOIN_ORIGINS);
     }
-    return link->has_leaders ? LOOK_SQL(" NULL t" LEADERS, JOIN_LEADERS)
-                             : LOOK_SQL(" NULL t", "");
+    return link->has_leaders ? LOOK_WITH(link, LEADERS(""), JOIN_LEADERS)
+                             : LOOK_WITH(link, "", "");
 }
 
 /* Takes the next bigint of a list, as its 64 bits. A missing one is 0. */
@@ -132,13 +140,16 @@ static void take_terms(struct bytes list, struct pg_cluster *row)
     row->terms.restored_ms = take(&list);
 }
 
-static void take_work_hold(struct bytes list, struct pg_work_hold *hold)
+static void take_hold_and_origin(struct bytes list, struct pg_cluster *row)
 {
-    hold->epoch = take(&list);
-    hold->adopted = take(&list);
-    hold->is_pending = take(&list) != 0;
-    hold->cutoff_ms = take(&list);
-    hold->cutoff_adopted = take(&list);
+    row->work_hold.epoch = take(&list);
+    row->work_hold.adopted = take(&list);
+    row->work_hold.is_pending = take(&list) != 0;
+    row->work_hold.cutoff_ms = take(&list);
+    row->work_hold.cutoff_adopted = take(&list);
+    row->origin.address = take(&list);
+    row->origin.in_release = take(&list) != 0;
+    row->origin.is_stopped = take(&list) != 0;
 }
 
 static void take_look(const struct pg_result *result, struct pg_probe *probe)
@@ -157,7 +168,7 @@ static void take_look(const struct pg_result *result, struct pg_probe *probe)
             break;
         }
         take_terms(pg_bytes(result, i, COLUMN_TERMS), &row);
-        take_work_hold(pg_bytes(result, i, COLUMN_WORK_HOLD), &row.work_hold);
+        take_hold_and_origin(pg_bytes(result, i, COLUMN_WORK_HOLD), &row);
         pg_copy_line(pg_bytes(result, i, COLUMN_NAME), row.name,
                      sizeof(row.name));
         pg_copy_line(pg_bytes(result, i, COLUMN_LEADER), row.leader,
@@ -176,12 +187,12 @@ bool pg_lacks_schema(const struct pg_link *link)
 /* Returns whether that changes the statement. */
 static bool note_schema(struct pg_link *link, uint64_t bits)
 {
-    bool had_terms = link->has_terms;
-    bool had_leaders = link->has_leaders;
+    const char *was = sql_for(link);
 
     link->has_terms = (bits & HAS_TERMS) != 0;
     link->has_leaders = (bits & HAS_LEADERS) != 0;
-    return link->has_terms != had_terms || link->has_leaders != had_leaders;
+    link->has_origins = link->has_leaders && (bits & HAS_ORIGINS) != 0;
+    return sql_for(link) != was;
 }
 
 /* Reads the optional tables too, if they exist. */
@@ -219,7 +230,7 @@ int pg_look(struct pg_link *link, const struct pg_job *job)
     bool should_migrate =
         rv == 0 && !link->may_not_create &&
         ((pg_number(result, 0, COLUMN_SCHEMA) & HAS_SUPPORT) == 0 ||
-         !link->has_leaders || (probe->wants_terms && !link->has_terms));
+         !link->has_origins || (probe->wants_terms && !link->has_terms));
 
     if (must_migrate || should_migrate) {
         if (rv == 0) {
@@ -237,7 +248,8 @@ int pg_look(struct pg_link *link, const struct pg_job *job)
     }
     if (rv == 0) {
         probe->has_terms = link->has_terms;
-        probe->has_work_holds = link->has_leaders;
+        probe->has_work_holds = link->has_origins;
+        probe->address = link->address;
         take_look(result, probe);
         libpq.clear(result);
     }

@@ -371,6 +371,7 @@ int pg_schema_migrate(struct pg_link *link, bool may_create, bool with_terms)
     put_step(&sql, "mark_support", pg_step_marks);
     put_step(&sql, "leaders", pg_step_leaders);
     put_step(&sql, "short_write_support", pg_step_short_write);
+    put_step(&sql, "origins", pg_step_origins);
     if (with_terms) {
         put_step(&sql, "terms", pg_step_terms);
     }

@@ -27,6 +27,7 @@ extern const char *const pg_step_partitions[];
 extern const char *const pg_step_marks[];
 extern const char *const pg_step_terms[];
 extern const char *const pg_step_leaders[];
+extern const char *const pg_step_origins[];     /* pg_origins.c */
 extern const char *const pg_step_short_write[]; /* pg_short_write.c */
 
 #endif

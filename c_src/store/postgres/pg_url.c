@@ -2,11 +2,13 @@
 #include "store/postgres/pg_url.h"
 
 #include "base/ascii.h"
+#include "base/crc32c.h"
 #include "base/err.h"
 #include "io/sys.h"
 #include "settings/text.h"
 #include "store/postgres/libpq.h"
 
+#include <ctype.h>
 #include <limits.h>
 #include <pwd.h>
 #include <stdio.h>
@@ -428,6 +430,53 @@ bool pg_url_has_one_host(const char *url)
 }
 
 /* A service file may name roots, too. */
+static uint32_t hash_host(struct bytes host, struct bytes port)
+{
+    uint32_t hash = crc32c(0, port.size > 0 ? port : bytes_of_string("5432"));
+
+    for (size_t i = 0; i < host.size; i++) {
+        hash = crc32c(hash,
+                      bytes_of(&(uint8_t){(uint8_t)tolower(host.data[i])}, 1));
+    }
+    return hash;
+}
+
+static struct bytes either(const struct libpq_option *options,
+                           const char *keyword, const char *otherwise)
+{
+    const char *value = value_of(options, keyword);
+
+    return bytes_of_string(value[0] != '\0' ? value
+                                            : value_of(options, otherwise));
+}
+
+/* A single port is that of all hosts, and the role names the database unless
+ * the URL does. */
+uint64_t pg_url_address(const char *url)
+{
+    struct libpq_option *options = libpq.parse_url(url, NULL);
+    uint64_t address = UINT64_C(1) << 32;
+    struct bytes hosts;
+    struct bytes ports;
+    uint32_t sum = 0;
+
+    if (options == NULL) {
+        return address;
+    }
+    hosts = either(options, "host", "hostaddr");
+    ports = bytes_of_string(value_of(options, "port"));
+    do {
+        sum += hash_host(take_until(&hosts, ','),
+                         strchr(value_of(options, "port"), ',') != NULL
+                             ? take_until(&ports, ',')
+                             : ports);
+    } while (hosts.size > 0);
+    sum = crc32c(sum, bytes_of_string(value_of(options, "service")));
+    address |= crc32c(sum, either(options, "dbname", "user"));
+    libpq.free_url(options);
+    return address;
+}
+
 const char *pg_url_roots(const char *url)
 {
     struct libpq_option *options = libpq.parse_url(url, NULL);

@@ -29,4 +29,8 @@ const char *pg_url_mode(const char *url);
 
 bool pg_url_has_one_host(const char *url);
 
+/* Returns a hash of the hosts with their ports, in any order, and of the name
+ * of the database; never 0. It is stored, so it must not change. */
+uint64_t pg_url_address(const char *url);
+
 #endif

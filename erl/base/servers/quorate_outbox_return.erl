@@ -10,9 +10,12 @@
 %% A worker can't decode the outbox of an isolated server. So whoever replaces a value only lists
 %% the outboxes of both values under the key `returned', and the server applies the rule at its
 %% start, in {@link open/4}.
+%%
+%% With `--run-work' the operator has decided beforehand, and the work stays as it was. That is the
+%% kind `run' of a restore, or the entry `{run, none}' of `returned'.
 -module(quorate_outbox_return).
 
--export([has_outbox/1, replace/2, replace_encoded/2, add_loser/2, delete/1]).
+-export([has_outbox/1, replace/2, replace_encoded/2, add_loser/2, let_run/1, delete/1]).
 -export([decode/2, open/4, dropped/1]).
 
 -type value() :: {ok, term()} | undefined.
@@ -40,7 +43,15 @@ replace_encoded(Earlier, Present) ->
 %% @doc Returns the value that wins a merge, with the work of the value that loses.
 -spec add_loser(Winner :: value(), Loser :: value()) -> value().
 add_loser(Winner, Loser) ->
-    with_returned(maps:get(returned, fields(Winner), []) ++ parts(held, Loser), [], Winner).
+    with_returned(returned(fields(Winner)) ++ parts(held, Loser), [], Winner).
+
+%% @doc Lets the work of a value that {@link replace/2} has returned continue.
+-spec let_run(value()) -> value().
+let_run(Value) ->
+    case returned(fields(Value)) of
+        [] -> Value;
+        Parts -> with_returned([{run, none} | Parts], [], Value)
+    end.
 
 %% @doc Returns what stays of the outbox when the worker deletes an isolated server.
 -spec delete(value()) -> map().
@@ -63,9 +74,14 @@ decode(Decode, Fields) ->
 %% left out, since its jobs must not run on a worker.
 -spec open(Fields :: map(), quorate:epoch(), quorate_outbox:restore() | unknown,
            Now :: integer()) -> quorate_outbox:outbox() | none.
+open(#{outbox := #{restore := {run, Same} = Seen}} = Fields, Epoch, {recovery, Same}, Now) ->
+    open(Fields, Epoch, Seen, Now); % only the members that know that decision hand it on
 open(#{outbox := #{restore := Seen} = Own} = Fields, Epoch, Restore, Now)
   when Restore =/= none, Restore =/= Seen ->
-    Parts = [{held, Own} | maps:get(returned, Fields, [])],
+    Parts = case Restore of
+                {run, _} -> [{run, Own} | decided(maps:get(returned, Fields, []))];
+                _ -> [{held, Own} | returned(Fields)]
+            end,
     Outbox = lists:foldl(fun add/2, fresh(Parts, Epoch, Restore), Parts),
     case {Restore, quorate_outbox:find(project, Own)} of
         {{copy, _}, none} -> Outbox#{projected := true};
@@ -73,7 +89,8 @@ open(#{outbox := #{restore := Seen} = Own} = Fields, Epoch, Restore, Now)
                                                 Outbox#{projected := true});
         _ -> project(Parts, Now, Outbox)
     end;
-open(#{returned := Parts} = Fields, Epoch, Restore, Now) ->
+open(#{returned := Returned} = Fields, Epoch, Restore, Now) ->
+    Parts = decided(Returned),
     Own = case open(maps:remove(returned, Fields), Epoch, Restore, Now) of
               none -> fresh(Parts, Epoch, Restore);
               Found -> Found
@@ -105,9 +122,19 @@ fields(_) -> #{}.
 
 parts(How, Value) ->
     case fields(Value) of
-        #{outbox := Part} = Fields -> [{How, Part} | maps:get(returned, Fields, [])];
-        Fields -> maps:get(returned, Fields, [])
+        #{outbox := Part} = Fields -> [{How, Part} | returned(Fields)];
+        Fields -> returned(Fields)
     end.
+
+%% The decision to run the work doesn't hold when the same value returns once more.
+returned(Fields) -> lists:delete({run, none}, maps:get(returned, Fields, [])).
+
+decided([{run, none} | Parts]) ->
+    lists:map(fun({held, Part}) -> {run, Part};
+                 (Other) -> Other
+              end, Parts);
+decided(Parts) ->
+    Parts.
 
 with_returned([], _, Value) ->
     Value;
@@ -140,11 +167,12 @@ project(Parts, Now, Outbox) ->
 %% and forgotten their sender. A late copy of such a message would be taken again. So these
 %% positions lose their epoch, and only a sender that proves with a ticket that it is current gets
 %% past them.
-add({held, #{work := Work, senders := Senders} = Part}, #{work := Own} = Before) ->
+add({held, #{work := Work} = Part}, Outbox) ->
+    add({run, Part#{work := maps:map(fun(_, Item) -> hold(Item) end, Work)}}, Outbox);
+add({run, #{work := Work, senders := Senders} = Part}, #{work := Own} = Before) ->
     Outbox = maps:merge(maps:with([timers], Part), Before),
-    Held = maps:map(fun(_, Item) -> hold(Item) end, maps:remove(project, Work)),
     add_senders(maps:map(fun(_, Position) -> quorate_outbox:without_epoch(Position) end, Senders),
-                Outbox#{work := maps:merge(Held, Own)});
+                Outbox#{work := maps:merge(maps:remove(project, Work), Own)});
 add({replaced, #{senders := Senders}}, Outbox) ->
     add_senders(Senders, Outbox);
 add(_, Outbox) ->

@@ -114,7 +114,7 @@ outbox(Now, Outbox, #server{id = Id, module = Module}) ->
              {{Count, _}, _} -> replaced(jobs, Count >= ?REPLACED_MIN, Id)
          end,
     ok = tell(work, maps:get(work, Problems, undefined), Id),
-    ok = tell(held, maps:get(held, Problems, undefined), Id),
+    ok = tell(held, with_amount(maps:get(held, Problems, undefined), Outbox), Id),
     tell(projection, maps:get(projection, Problems, undefined), Id).
 
 %% @doc Notes that the outbox can't be saved.
@@ -254,6 +254,14 @@ replaced(Work, IsReplaced, Id) ->
         [] -> tell(replaced, undefined, Id);
         [jobs | _] -> tell(replaced, <<"job">>, Id);
         [{task, _} | _] -> tell(replaced, <<"task">>, Id)
+    end.
+
+with_amount(undefined, _) ->
+    undefined;
+with_amount(Kind, Outbox) ->
+    case quorate_outbox:sum(held, Outbox) of
+        Count when Count > 1 -> <<(integer_to_binary(Count))/binary, " jobs or messages">>;
+        _ -> Kind
     end.
 
 warn_held(Count, Id) ->

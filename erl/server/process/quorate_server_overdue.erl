@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc `--hold-timers': the timers of an earlier state may have fired before that state returned.
+%% @doc The timers of an earlier state may have fired before that state returned.
 %% They fire again, but their jobs and messages are held. A part of the server's process.
 %%
 %% The sandbox option `timers_held' is the cutoff: the time of the restore or revert. A timer is

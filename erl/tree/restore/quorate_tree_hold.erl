@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc `--hold-timers' for a tree. A timer of an earlier state that was due before the restore may
+%% @doc Held work for a tree. A timer of an earlier state that was due before the restore may
 %% have fired already, and a tree's effects can't be held as a server's jobs are. So the timer
 %% itself is set aside as `held', until `resend' or `discard'.
 %%

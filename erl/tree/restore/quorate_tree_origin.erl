@@ -71,7 +71,8 @@ returned_at(Old, Given, Options, Now) ->
         false -> Now
     end.
 
-restore_time(#{restored := {Kind, At}} = Origin) when Kind =:= backup; Kind =:= copy ->
+restore_time(#{restored := {Kind, At}} = Origin)
+  when Kind =:= backup; Kind =:= copy; Kind =:= run ->
     max(At, maps:get(restored_at, Origin, 0));
 restore_time(Origin) ->
     maps:get(restored_at, Origin, 0).

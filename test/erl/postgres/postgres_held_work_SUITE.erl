@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% `--hold-work' after a point-in-time restore. This module is also the server, whose state is the
+%% Held work after a point-in-time restore. This module is also the server, whose state is the
 %% list of its jobs' results. A charge waits for the file `open', and adds a line to `charges'.
 -module(postgres_held_work_SUITE).
 -include_lib("common_test/include/ct.hrl").
@@ -16,7 +16,7 @@ suite() -> [{timetrap, {seconds, 120}}].
 
 all() ->
     [accept_holds_the_work_of_evicted_servers, a_pending_hold_survives_a_takeover,
-     a_running_server_keeps_its_newer_state, without_the_flag_work_repeats,
+     a_running_server_keeps_its_newer_state, the_operator_may_run_the_work,
      a_lost_server_hides_no_held_work, adopting_undoes_later_deletions,
      held_work_is_reported_after_a_takeover].
 
@@ -36,8 +36,8 @@ accept_holds_the_work_of_evicted_servers(Config) ->
     end),
     restore(Config, Copy),
     _ = await_status(Node, suspect),
-    ?assert(has(element(2, command(Config, Node, ["health"])), "--hold-timers")),
-    accept(Config, Node),
+    {0, Accepted} = command(Config, Node, ["store", "accept"]),
+    ?assert(has(Accepted, "quorate work release"), Accepted),
     await(reported, fun() -> has(element(2, command(Config, Node, ["health"])), "work_held") end),
     await_end(Config),
     %% The database has lost the evictions, too.
@@ -57,7 +57,7 @@ a_pending_hold_survives_a_takeover(Config) ->
     _ = ct_nodes:run_application(Node, [{data_dir, path(Config, "empty")}, {vote, true},
                                         {capacity, #{sandboxes => 0}}]),
     _ = await_status(Node, held),
-    {1, Output} = command(Config, Node, ["store", "adopt", "--cluster", Old, "--hold-work"]),
+    {1, Output} = command(Config, Node, ["store", "adopt", "--cluster", Old]),
     ?assert(has(Output, "are held") andalso has(Output, "exit code is 1 because"), Output),
     ct_postgres:await_sql(Config, 1,
                           "terms JOIN quorate.clusters USING (owner) WHERE obstacle = 1"),
@@ -74,7 +74,7 @@ a_pending_hold_survives_a_takeover(Config) ->
 a_running_server_keeps_its_newer_state(Config) ->
     Node = start(Config, "a", [{adopt_after, "5m"}]),
     restore(Config, charge_after_a_copy(Config, Node, [1])),
-    accept(Config, Node),
+    accept(Node),
     await_end(Config),
     ?awaitMatch({ok, [{ok, ok}]}, on(Node, fun() -> quorate_server:peek({?MODULE, 1}) end)),
     new_work_survives_a_takeover(Config, Node),
@@ -87,7 +87,7 @@ a_lost_server_hides_no_held_work(Config) ->
     ?awaitMatch([_], call(Node, 2, results)),
     on(Node, fun() -> lists:foreach(fun sleep/1, [1, 2]) end),
     restore(Config, Copy),
-    accept(Config, Node),
+    accept(Node),
     await_end(Config),
     ?assertMatch({error, _}, quorate_ct:call(Node, quorate_server, work, [id(2)])),
     ?assertEqual([id(1)], held(Node)),
@@ -104,13 +104,14 @@ adopting_undoes_later_deletions(Config) ->
     _ = await_status(Node, suspect),
     ?assert(has(element(2, command(Config, Node, ["health"])), "deletions")),
     _ = await_status(replace(Config, Node, []), held),
-    ?awaitMatch({1, _}, command(Config, Node, ["store", "adopt", "--cluster", Old, "--hold-work"])),
+    Adopt = [#{cluster => list_to_binary(Old)}],
+    ?awaitMatch({ok, #{done := true, work_held := true}}, ask(Node, store_manager, adopt, Adopt)),
     ?assertEqual({[id(1), id(2)], 2}, {held(Node), charges(Config)}).
 
 held_work_is_reported_after_a_takeover(Config) ->
     Node = start(Config, "a", [{settings, #{sleeping_max => 0}}]),
     Copy = charge_after_a_copy(Config, Node, [1]),
-    Adopt = ["store", "adopt", "--cluster", cluster(Node), "--hold-work"],
+    Adopt = ["store", "adopt", "--cluster", cluster(Node)],
     restore(Config, Copy),
     _ = await_status(replace(Config, Node, []), held),
     ?awaitMatch({1, _}, command(Config, Node, Adopt)),
@@ -122,16 +123,18 @@ held_work_is_reported_after_a_takeover(Config) ->
     await(reported_again, IsReported),
     ?assertEqual(1, charges(Config)).
 
-without_the_flag_work_repeats(Config) ->
+the_operator_may_run_the_work(Config) ->
     Node = start(Config, "a", []),
     restore(Config, charge_after_a_copy(Config, Node, [1])),
     Adopt = ["store", "adopt", "--cluster", cluster(Node)],
     _ = await_status(replace(Config, Node, []), held),
-    {1, Output} = command(Config, Node, Adopt),
-    ?assert(has(Output, "may repeat; --hold-timers"), Output),
+    {1, Output} = command(Config, Node, Adopt ++ ["--run-work"]),
+    ?assert(has(Output, "No work is held"), Output),
     await(repeated, fun() -> charges(Config) =:= 2 end),
+    {1, Again} = command(Config, Node, Adopt),
+    ?assert(has(Again, "No work is held"), Again),
     {78, Refusal} = command(Config, Node, Adopt ++ ["--hold-work"]),
-    ?assert(has(Refusal, "adopted without --hold-timers"), Refusal).
+    ?assert(has(Refusal, "adopted without a hold"), Refusal).
 
 %% Helpers
 
@@ -143,9 +146,9 @@ charge_after_a_copy(Config, Node, Keys) ->
     [?awaitMatch([{ok, ok}], call(Node, Key, results)) || Key <- Keys],
     Copy.
 
-accept(Config, Node) ->
+accept(Node) ->
     _ = await_status(Node, suspect),
-    ?assertMatch({0, _}, command(Config, Node, ["store", "accept", "--hold-work"])).
+    ?awaitMatch({ok, #{work_held := true}}, ask(Node, store_manager, accept, [])).
 
 new_work_survives_a_takeover(Config, Node) ->
     Before = call(Node, 1, results),

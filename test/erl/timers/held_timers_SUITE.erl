@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% `hold_timers' for reverts and restores of backups, and work by kind. postgres_restore_SUITE has
-%% the restores of a database.
+%% The work of overdue timers after reverts and restores of backups, and work by kind.
+%% postgres_restore_SUITE has the restores of a database.
 -module(held_timers_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
@@ -16,16 +16,19 @@
 
 suite() -> [{timetrap, {seconds, 120}}].
 
-all() -> [{group, cluster}, {group, local}, {group, isolated}, {group, interrupted}].
+all() -> [{group, Name} || {Name, _, _} <- groups()].
 
 groups() ->
     [{cluster, [], [a_revert_holds_the_work_of_overdue_timers, past_times_are_overdue,
                     a_failing_timer_stays_overdue, replacing_a_held_job_is_logged,
                     a_list_says_that_overdue_timers_are_left,
-                    discarding_a_message_keeps_the_jobs, the_cutoff_survives_backups]},
+                    discarding_a_message_keeps_the_jobs, the_operator_may_run_the_work,
+                    the_cutoff_survives_backups]},
      {local, [], [a_revert_holds_the_work_of_overdue_timers]},
      {isolated, [], [a_revert_holds_the_work_of_overdue_timers]},
-     {interrupted, [], [either_run_of_a_restore_may_have_the_flag]}].
+     {interrupted, [], [either_run_of_a_restore_may_hold_the_work]},
+     {restored, [], [a_restored_cluster_may_run_the_work]},
+     {recovered, [], [a_recovery_holds_overdue_timers]}].
 
 init_per_group(local, Config) ->
     Context = quorate_ct:start(held_timers),
@@ -33,7 +36,8 @@ init_per_group(local, Config) ->
     [{context, Context}, {worker, with_options(Node, #{})} | Config];
 init_per_group(Group, Before) ->
     Context = quorate_ct:start(held_timers),
-    Config = cluster("q", [], [{context, Context} | Before]),
+    Evicts = [Word || Group =:= recovered, Word <- ["--sleeping-max", "0"]],
+    Config = cluster("q", Evicts, [{context, Context} | Before]),
     Policy = #{priority => normal, send => [ct_billing]},
     _ = with_options(?config(worker, Config),
                      maps:from_keys([isolation || Group =:= isolated], Policy)),
@@ -145,13 +149,78 @@ the_cutoff_survives_backups(Config) ->
     sleep_with_past_deadlines([7, 8, 9], Config),
     _ = backup(["create"], Config),
     ok = quorate_ct:call(?config(worker, Config), quorate, stop_sandbox, [id(8)]),
-    _ = backup(["restore", "--hold-timers", "--sandbox", id(7), "--sandbox", id(8)], Config),
+    _ = backup(["restore", "--sandbox", id(7), "--sandbox", id(8)], Config),
     await_held([7, 8], Config),
-    await_held([9], move("s", [], move("r", ["--hold-timers"], Config))).
+    await_held([9], move("s", ["--final"], [], move("r", [], [], Config))).
 
-either_run_of_a_restore_may_have_the_flag(Config) ->
-    Next = move_in_two_runs("r", [1, 2], {["--hold-timers"], []}, Config),
-    move_in_two_runs("s", [3, 4], {[], ["--hold-timers"]}, Next).
+either_run_of_a_restore_may_hold_the_work(Config) ->
+    Next = move_in_two_runs("r", [1, 2], {[], ["--run-work"]}, Config),
+    move_in_two_runs("s", [3, 4], {["--run-work"], []}, Next).
+
+%% The work that was held in the backup stays held.
+a_restored_cluster_may_run_the_work(Config) ->
+    on(?config(worker, Config), fun() ->
+        Version = set(4, {in, 200}, [job(j)]),
+        ?awaitMatch([j], call(4, notes)),
+        ok = revert(4, Version, #{}),
+        ?awaitMatch([{job, held}], work(4))
+    end),
+    sleep_with_past_deadlines([5], Config),
+    ok = on(?config(worker, Config), fun() -> call(6, [snoozer()]) end),
+    Next = move("t", [], ["--run-work"], Config),
+    on(?config(worker, Next), fun() ->
+        ?awaitMatch([_, j], call(5, notes)),
+        ?awaitMatch({[], [{job, waiting}]}, {call(6, notes), work(6)}),
+        ?assertEqual([{job, held}], work(4))
+    end).
+
+%% 7 has never had a job, and is evicted. 9 is created after the recovery.
+a_recovery_holds_overdue_timers(Config) ->
+    ok = on(?config(worker, Config), fun() -> call(6, [snoozer()]) end),
+    sleep_with_past_deadlines([7], Config),
+    ?awaitMatch(#{sandboxes_evicted := 1}, quorate_ct:call(?config(worker, Config), quorate,
+                                                           status, [])),
+    Past = os:system_time(millisecond),
+    Held = recover("u", [], Config),
+    await_held([6, 7], Held),
+    on(?config(worker, Held), fun() ->
+        ok = call(9, [{timer, due, {at, Past}, [job(j)]}, snoozer()]),
+        ?awaitMatch([j], call(9, notes))
+    end),
+    sleep_with_past_deadlines([8], Held),
+    on(?config(worker, recover("v", ["--run-work"], Held)), fun() ->
+        ?awaitMatch([_, j], call(8, notes)),
+        ?awaitMatch({[j], [{job, waiting}]}, {call(9, notes), work(9)}),
+        ?assertEqual([{job, held}], work(6))
+    end).
+
+the_operator_may_run_the_work(Config) ->
+    Worker = ?config(worker, Config),
+    Look = fun() -> on(Worker, fun() -> {call(12, notes), work(12)} end) end,
+    {Epoch, Seq} = on(Worker, fun() ->
+        ok = call(12, [snoozer(), {timer, t, {in, 200}, [job(j)]}]),
+        {ok, Versions} = quorate:state_history(id(12)),
+        map_get(version, lists:last(Versions))
+    end),
+    Revert = fun(Args) ->
+        ct_rollbacks:run(["state", "revert", id(12), lists:concat([Epoch, ".", Seq]) | Args],
+                         Config)
+    end,
+    ?awaitMatch({[j], [{job, waiting}]}, Look()),
+    {0, _, Quiet} = Revert(["--run-work"]),
+    ?assertEqual(nomatch, string:find(Quiet, "held")),
+    ?awaitMatch({[j], [{job, waiting}]}, Look()),
+    _ = backup(["create"], Config),
+    ok = on(Worker, fun() -> call(12, {note, undone}) end),
+    _ = backup(["restore", "--sandbox", id(12), "--run-work"], Config),
+    ?awaitMatch({[j], [{job, waiting}]}, Look()),
+    {0, _, Told} = Revert([]),
+    ?assertMatch({match, _}, re:run(Told, "is held: [12] jobs.*\n.*quorate work release"), Told),
+    ?awaitMatch({[], [{job, held}, {job, held}]}, Look()),
+    quorate_ct:await(reported, fun() ->
+        {_, Health, _} = ct_rollbacks:run(["health"], Config),
+        string:find(Health, "2 jobs or messages in") =/= nomatch
+    end).
 
 %% Helpers
 
@@ -173,10 +242,10 @@ move_in_two_runs(Name, [Early, Late], {First, Second}, Config) ->
     _ = backup(["create"], Config),
     Earlier = Packs(),
     sleep_with_past_deadlines([Late], Config),
-    Next = replace_cluster(Name, Config),
+    {Confirm, Next} = replace_cluster(Name, [], Config),
     [Pack] = Packs() -- Earlier,
     ok = ct_backup:flip(Pack),
-    ?assertMatch({65, _, _}, ct_rollbacks:run(["backup", "restore", Url | First], Next)),
+    ?assertMatch({65, _, _}, ct_rollbacks:run(["backup", "restore", Url | Confirm ++ First], Next)),
     ?assertMatch({ok, _}, quorate_ct:call(?config(worker, Next), quorate, sandbox, [id(Early)])),
     ok = ct_backup:flip(Pack),
     _ = backup(["restore" | Second], Next),
@@ -190,16 +259,37 @@ cluster(Name, Args, Config) ->
     _ = quorate_ct:await_worker(Node, Member, Worker),
     [{member, Member}, {worker, Worker} | Config].
 
-move(Name, Options, Config) ->
-    Next = replace_cluster(Name, Config),
-    _ = backup(["restore" | Options], Next),
+move(Name, OfBackup, OfRestore, Config) ->
+    {Confirm, Next} = replace_cluster(Name, OfBackup, Config),
+    _ = backup(["restore" | Confirm ++ OfRestore], Next),
     Next.
 
-replace_cluster(Name, Config) ->
-    _ = backup(["create", "--final"], Config),
+replace_cluster(Name, OfBackup, Config) ->
+    #{<<"cluster">> := Old} = backup(["create" | OfBackup], Config),
+    kill(Config),
+    {["--cluster", binary_to_list(Old)],
+     cluster(Name, ["--await-restore", "true"], Config)}.
+
+kill(Config) ->
     ok = quorate_ct:kill_node(?config(context, Config), ?config(worker, Config)),
-    ok = quorate_ct:kill_member(?config(context, Config), ?config(member, Config)),
-    cluster(Name, ["--await-restore", "true"], Config).
+    ok = quorate_ct:kill_member(?config(context, Config), ?config(member, Config)).
+
+%% Only a new name makes the only voter need a recovery.
+recover(Name, Options, Config) ->
+    Context = ?config(context, Config),
+    #{dir := Dir, node := Old} = Member = ?config(member, Config),
+    New = Name ++ string:find(atom_to_list(Old), "@"),
+    Node = quorate_ct:node(Context, Name ++ "_worker"),
+    #{cluster := Cluster} = quorate_ct:ask(Node, Member, {cluster_merger, look}, []),
+    kill(Config),
+    {0, _} = ct_cli:recover(Config, ["apply", Dir, "--cluster", binary_to_list(Cluster),
+                                     "--rename", New | Options]),
+    Renamed = quorate_ct:start_member(Context, Member#{node := list_to_atom(New)}),
+    Worker = quorate_ct:attach(Node, [Renamed], #{}),
+    _ = quorate_ct:await_worker(Node, Renamed, Worker),
+    [{member, Renamed}, {worker, Worker} | Config].
+
+snoozer() -> {job, later, {quorate_server, snooze, [3600000]}}.
 
 with_options(Node, Options) ->
     ok = quorate_ct:call(Node, persistent_term, put,

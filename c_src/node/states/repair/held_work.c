@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Gives the mark of `--hold-work` to the servers that lack it
+ * Gives the mark of a hold to the servers that lack it
  * (node/postgres/work_hold.c).
  *
  *   load ──> read the state, if it sleeps ──> WAKE, if it has work ──> CHANGE

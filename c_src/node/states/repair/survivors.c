@@ -79,19 +79,27 @@ void survivors_mark(struct node *node, struct bytes id, struct outbox_hold hold)
     buf_close(&options);
 }
 
-/* The surviving copy may be an earlier state, whose outbox has work that is
- * already done. So the sandbox's options get a note of the recovery, by which
- * its next owner holds that work. This command precedes the end of the move,
- * and so that owner's start. */
+/* The surviving copy may be an earlier state, whose outbox and timers have
+ * work that is already done. So the sandbox's options get a note of the
+ * recovery, by which its next owner holds that work. This command precedes the
+ * end of the move, and so that owner's start. */
 static void hold_work(struct node *node, const struct state_request *move)
 {
     const struct sandbox *sandbox =
         registry_sandbox(&node->machine.registry, move->id);
+    struct outbox_hold hold = {.kind = OUTBOX_RECOVERY};
 
-    if (sandbox != NULL && options_have_outbox(sandbox->options)) {
-        survivors_mark(node, move->id,
-                       (struct outbox_hold){.kind = OUTBOX_RECOVERY,
-                                            .number = move->replica_set});
+    if (sandbox == NULL) {
+        return;
+    }
+    if (options_have_outbox(sandbox->options)) {
+        hold.number = move->replica_set;
+    }
+    if (outbox_lacks_cutoff(sandbox->spec, sandbox->options, sys_wall_ms())) {
+        hold.cutoff_ms = sys_wall_ms();
+    }
+    if (!outbox_hold_is_empty(hold)) {
+        survivors_mark(node, move->id, hold);
     }
 }
 

@@ -216,7 +216,7 @@ static void answer_value(struct node *node, struct request *request,
         list_append(&node->states->waiting_applied, &request->queue);
         return;
     }
-    if (postgres_options(node, sandbox, &options) != 0) {
+    if (work_hold_options(node, sandbox, &options) != 0) {
         request_fail(node, request, ERR_STORE);
         return;
     }

@@ -145,7 +145,7 @@ restores_hold_overdue_timers(Config) ->
          on(First, fun() -> ?awaitMatch([charge], state(a)) end),
          [begin
               on(First, Before),
-              _ = ct_rollbacks:backup(["restore", "--sandbox", "tree", "--hold-timers", "--yes"],
+              _ = ct_rollbacks:backup(["restore", "--sandbox", "tree", "--yes"],
                                       Old),
               on(First, Look)
           end || Before <- [fun() -> ok end, fun ct_trees:remove/0]]
@@ -153,7 +153,7 @@ restores_hold_overdue_timers(Config) ->
     #{<<"backups">> := [#{<<"cluster">> := Cluster} | _]} = ct_rollbacks:backup(["list"], Old),
     [ok = quorate_ct:kill_member(?config(context, Config), M) || M <- ?config(members, Config)],
     Member = ct_rollbacks:member("held", ["--await-restore", "true"], Config),
-    _ = ct_rollbacks:backup(["restore", "--cluster", Cluster, "--hold-timers", "--yes"],
+    _ = ct_rollbacks:backup(["restore", "--cluster", Cluster, "--yes"],
                             [{member, Member} | Config]),
     on(worker("held_worker", [{members, [Member]} | Config]), Look).
 
