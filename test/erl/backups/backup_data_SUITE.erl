@@ -151,7 +151,8 @@ a_drill_with_timers(Config) ->
 local_mode(Config) ->
     [Whole, Part] = [path(Name, Config) || Name <- ["whole", "part"]],
     Now = os:system_time(millisecond),
-    refused(args("load", ["--dir", Whole], Config), {1, "'tenant/1' is left out"}, Config),
+    refused(args("load", ["--dir", Whole, "--with-timers"], Config), {1, "'tenant/1' is left out"},
+            Config),
     refused(args("load", ["--dir", Whole], Config), {78, "exists"}, Config),
     _ = block("copying.md", "local", [{"DIR", Part}], Config),
     Node = quorate_ct:node(?config(context, Config), "laptop", #{name => false}),
@@ -278,7 +279,8 @@ a_copy_without_timers(Production) ->
     Files = ct_backup:files(?config(url, Production)),
     Config = with_worker(cluster("staging", ["--await-restore", "--backup-max-age-ms", "1"],
                                  Production)),
-    refused(args("restore", ["--no-timers"], Config), {64, "needs --copy"}, Config),
+    [refused(args("restore", [Flag], Config), {64, "needs --copy"}, Config)
+     || Flag <- ["--no-timers", "--with-timers"]],
     refused(args("restore", ["--copy"], Config), {78, "is not empty"}, Production),
     _ = block("copying.md", "copy", [], Config),
     on(?config(worker, Config), fun() ->
@@ -304,7 +306,7 @@ a_copy_without_timers(Production) ->
 a_copy_of_a_part(Production) ->
     Config = with_worker(cluster("partial", [], Production)),
     Now = os:system_time(millisecond),
-    _ = backup("restore", ["--copy", "--sandbox", id(1), "--prefix", "pl"], Config),
+    _ = backup("restore", ["--copy", "--with-timers", "--sandbox", id(1), "--prefix", "pl"], Config),
     on(?config(worker, Config), fun() ->
         ?assertEqual([id(1), <<"plain">>], ids()),
         check_timers(1, Now),

@@ -102,8 +102,7 @@ restores(Before) ->
         release()
     end,
     {Staging, Copy} = cluster("s", ["--await-restore", "true"], Before),
-    _ = backup(["restore", "--copy", "--no-timers" | ["--force" || test_postgres:is_chosen()]],
-               Copy),
+    _ = backup(["restore", "--copy" | ["--force" || test_postgres:is_chosen()]], Copy),
     on(Staging, CheckCopy),
     stop(Staging, Copy),
     Dir = path("local", Config),
@@ -235,7 +234,7 @@ fill() ->
 
 check_held() ->
     await(row, 3, ?FIRST),
-    await(findings, work_held, [ct_outbox:finding("message", 1)]),
+    await(findings, work_held, [ct_outbox:finding("2 jobs or messages", 1)]),
     await(work, 1, ?HELD),
     release(),
     await(findings, work_held, []).

@@ -132,6 +132,7 @@ restores_hold_overdue_timers(Config) ->
     Look = fun() ->
         ct_releases:await_status(tree, running),
         ?assertEqual({[], [{[a], held}]}, {state(a), ct_trees:aside()}),
+        ?awaitMatch([_ | _], ct_outbox:findings(work_held)),
         ok = quorate_tree:resend(tree, a),
         ?assertEqual([charge], state(a))
     end,
@@ -145,8 +146,7 @@ restores_hold_overdue_timers(Config) ->
          on(First, fun() -> ?awaitMatch([charge], state(a)) end),
          [begin
               on(First, Before),
-              _ = ct_rollbacks:backup(["restore", "--sandbox", "tree", "--yes"],
-                                      Old),
+              _ = ct_rollbacks:backup(["restore", "--sandbox", "tree", "--yes"], Old),
               on(First, Look)
           end || Before <- [fun() -> ok end, fun ct_trees:remove/0]]
      end || Isolation <- [?ISOLATED, false]],
@@ -277,7 +277,13 @@ backups(Config) ->
          ?assertEqual({true, Own, [{[], message}]}, on(Worker, Look)),
          ?assertNot(lists:member(Origin, on(Worker, fun() -> nodes(connected) end)))
      end || {Name, Settings, Flags} <- [{"other", [], ["--sandbox", "tree", "--yes"]},
-                                        {"restored", ["--await-restore", "true"], ["--yes"]}]].
+                                        {"restored", ["--await-restore", "true"], ["--yes"]}]],
+    Staging = ct_rollbacks:member("staging", ["--await-restore", "true"], Config),
+    _ = ct_rollbacks:backup(["restore", "--copy"], [{member, Staging} | Config]),
+    on(worker("staging_worker", [{members, [Staging]} | Config]), fun() ->
+        _ = state([]),
+        ?assert(lists:member({[], held}, ct_trees:aside()))
+    end).
 
 %% The new cluster has only the database, and the member is on a node outside of both.
 a_takeover(Config) ->

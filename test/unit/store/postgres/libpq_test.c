@@ -175,6 +175,33 @@ static void only_full_verification_gets_the_systems_roots(void **state)
     assert_null(pg_url_roots("sslmode=verify-full"));
 }
 
+/* It is stored, so a change would make each node of an upgrade a stranger. */
+static void an_address_is_the_hosts_and_the_database(void **state)
+{
+    static const char *const same[] = {
+        "postgresql://other:rotated@B:5432,a/d?sslmode=require",
+        "host=a,b port=5432 dbname=d", "host=a,b user=d"};
+    static const char *const others[] = {
+        "postgresql://u:p@a,b/staging", "postgresql://u:p@a,b:5433/d",
+        "postgresql://u:p@a,c/d", "postgresql://u:p@a/d", "service=d dbname=d"};
+    struct buf error;
+    uint64_t address;
+
+    (void)state;
+    buf_init(&error, 1024);
+    assert_ok(libpq_load(&error));
+    buf_close(&error);
+    assert_int_equal(clearenv(), 0);
+    address = pg_url_address("postgresql://u:p@a,b/d");
+    assert_int_equal(address, 0x1d2142230);
+    for (size_t i = 0; i < sizeof(same) / sizeof(same[0]); i++) {
+        assert_int_equal(pg_url_address(same[i]), address);
+    }
+    for (size_t i = 0; i < sizeof(others) / sizeof(others[0]); i++) {
+        assert_int_not_equal(pg_url_address(others[i]), address);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -183,6 +210,7 @@ int main(void)
         cmocka_unit_test(an_unknown_parameter_is_named),
         cmocka_unit_test(the_systems_roots_always_verify),
         cmocka_unit_test(only_full_verification_gets_the_systems_roots),
+        cmocka_unit_test(an_address_is_the_hosts_and_the_database),
     };
 
     return cmocka_run_group_tests_name("libpq", tests, NULL, NULL);
