@@ -12,6 +12,11 @@
 const char *origin_obstacle(const struct pg_cluster *row,
                             const struct standing *me);
 
+/* Returns whether this is the original database of another environment. That
+ * environment's next node would take over an empty cluster of the same name. */
+bool origin_forbids_empty_start(const struct pg_cluster *row,
+                                const struct standing *me);
+
 /* Returns whether it holds the waiting work if the database lacks the marker of
  * the original. */
 bool origin_needs_marker(const struct pg_cluster *row,

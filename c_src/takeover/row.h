@@ -40,6 +40,8 @@ struct pg_origin {
     uint64_t address; /* pg_url_address() */
     bool in_release;
     bool is_stopped; /* it was stopping, as the last member */
+    bool
+        has_marker; /* of the original database; read only for other clusters */
 };
 
 /* A row of quorate.work_holds (node/postgres/work_hold.c). */

@@ -331,7 +331,7 @@ int import_hold_work(const struct import *import, bool is_copy,
     if (outbox_hold_is_empty(hold)) {
         return 0;
     }
-    import->job->holds_work |= !is_copy;
+    import->job->holds_work = import->job->session != NULL; /* not a load */
     rv = outbox_add_hold(record->sandbox.options, hold, options);
     record->sandbox.options = buf_bytes(options);
     if (has_work && !is_copy && record->sandbox.status == BACKUP_SLEEPING) {

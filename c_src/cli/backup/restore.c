@@ -170,7 +170,8 @@ static int check_confirmed(struct restoration *restoration, bool is_needed)
                            "no member of the old cluster answers, but it may "
                            "still run where this host can't reach it. Make "
                            "sure that all its members and workers are gone, "
-                           "and confirm that with --cluster %s",
+                           "and confirm that with --cluster %s. For staging, "
+                           "give --copy instead",
                            old.text);
     }
     return 0;

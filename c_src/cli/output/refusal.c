@@ -127,6 +127,9 @@ static const struct advice general[] = {
     {"not_held", NULL, CLI_EXIT_CONFIG,
      "no earlier cluster's states hold this cluster; see `quorate store "
      "status`"},
+    {"original_database", NULL, CLI_EXIT_CONFIG,
+     "this is the original database of another environment, whose next node "
+     "would start empty too; give this node another URL or `cluster` name"},
     {"held", NULL, CLI_EXIT_CONFIG,
      "PostgreSQL has the states of another cluster of this name; `quorate "
      "store status` says what to do first"},

@@ -735,9 +735,10 @@
           "See `quorate work list`. Compare the jobs with your provider's "    \
           "records, and run `quorate work release` or `quorate work "          \
           "discard`, each with `--kind`. After an adoption, release the "      \
-          "messages, because their senders count on them; the jobs that "      \
-          "they start get new ids. For the timers of a tree, call "            \
-          "`Quorate.Tree.resend/2` or `discard/2`.")                           \
+          "messages, because their senders count on them. The jobs of these "  \
+          "messages and of overdue timers have new ids, which no provider "    \
+          "knows. For the timers of a tree, call `Quorate.Tree.resend/2` or "  \
+          "`discard/2`.")                                                      \
     SHARE(work_replaced, reported_servers, MEMBER, NOTE, 0,                    \
           "A timer of a server has replaced an unfinished job or task three "  \
           "times in a row.",                                                   \

@@ -37,9 +37,10 @@ static void adopt(const struct node *node, struct buf *text)
     }
 }
 
+/* Only the user knows whether a database at another address is a copy. */
 static void for_held(const struct node *node, struct buf *text)
 {
-    if (!postgres_awaits_running(node)) {
+    if (!postgres_awaits_running(node) && !postgres_may_be_copy(node)) {
         adopt(node, text);
     }
 }

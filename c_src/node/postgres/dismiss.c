@@ -4,6 +4,7 @@
  * The calls wait in a list, and the next probe acts for the first of them. */
 #include "base/err.h"
 #include "node/postgres/internal.h"
+#include "takeover/origin.h"
 
 /* Returns the atom of an error, or NULL. The key 0 means all predecessors. */
 static const char *find_key(const struct node *node,
@@ -14,7 +15,14 @@ static const char *find_key(const struct node *node,
 
     *ret_key = 0;
     if (api->type == API_STORE_START_EMPTY) {
-        return postgres_is_held(node) ? NULL : "not_held";
+        const struct standing me = standing_of(node);
+
+        if (!postgres_is_held(node)) {
+            return "not_held";
+        }
+        return origin_forbids_empty_start(&node->postgres->hold.first, &me)
+                   ? "original_database"
+                   : NULL;
     }
     refusal = adopt_find_row(node, api->id, &row);
     if (refusal != NULL) {

@@ -155,6 +155,14 @@ bool postgres_awaits_running(const struct node *node)
     return postgres_is_held(node) && find_running(node) != NULL;
 }
 
+bool postgres_may_be_copy(const struct node *node)
+{
+    const struct standing me = standing_of(node);
+
+    return postgres_is_held(node) &&
+           origin_obstacle(&node->postgres->hold.first, &me) != NULL;
+}
+
 static void describe(struct node *node)
 {
     struct hold *hold = &node->postgres->hold;

@@ -164,6 +164,8 @@ bool postgres_awaits_takeover(const struct node *node);
 
 /* Returns whether it is held by a cluster that still writes its heartbeat. */
 bool postgres_awaits_running(const struct node *node);
+/* Returns whether they may be another environment's (takeover/origin.h). */
+bool postgres_may_be_copy(const struct node *node);
 
 /* The check of readiness; `source` is the node. */
 bool postgres_is_ready(const void *source, struct buf *why);

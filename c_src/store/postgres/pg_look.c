@@ -68,7 +68,8 @@ enum { HAS_SUPPORT = 1, HAS_TERMS = 2, HAS_LEADERS = 4, HAS_ORIGINS = 8 };
     " LEFT JOIN quorate.work_holds h ON h.key = c.key"                       \
     " LEFT JOIN quorate.leaders l ON l.key = c.key AND l.owner = c.owner"    \
     " AND l.key <> $2 AND l.seen > c.seen - interval '20 s'"
-#define ORIGINS LEADERS(", o.address, o.in_release::int, o.stopped::int")
+#define ORIGINS LEADERS(", o.address, o.in_release::int, o.stopped::int,"     \
+    " (c.key <> $2 AND quorate.is_original(c.key))::int")
 #define JOIN_ORIGINS JOIN_LEADERS                                            \
     " LEFT JOIN quorate.origins o ON o.key = c.key AND o.owner = c.owner"    \
     " AND o.seen > c.seen - interval '20 s'"
@@ -150,6 +151,7 @@ static void take_hold_and_origin(struct bytes list, struct pg_cluster *row)
     row->origin.address = take(&list);
     row->origin.in_release = take(&list) != 0;
     row->origin.is_stopped = take(&list) != 0;
+    row->origin.has_marker = take(&list) != 0;
 }
 
 static void take_look(const struct pg_result *result, struct pg_probe *probe)

@@ -10,6 +10,9 @@
 
 #include <stddef.h>
 
+#define DATABASE \
+    "(SELECT oid FROM pg_database WHERE datname = current_database())"
+
 const char *const pg_step_origins[] = {
     "CREATE TABLE quorate.origins (key bigint PRIMARY KEY,"
     " owner bigint NOT NULL, address bigint NOT NULL,"
@@ -42,18 +45,22 @@ const char *const pg_step_origins[] = {
     "   adopted = o, pending = true, cutoff_ms = cutoff, cutoff_adopted = o;"
     "END $f$;",
 
+    "CREATE OR REPLACE FUNCTION quorate.is_original(k bigint)"
+    " RETURNS boolean" FUNCTION "BEGIN"
+    " RETURN EXISTS (SELECT FROM quorate.originals m WHERE m.key = k"
+    "  AND m.database = " DATABASE " AND m.written = m.xmin::text);"
+    "END $f$;",
+
     /* Follows a beat, a claim or a fence; pg_control.c fills `t`. */
     "CREATE OR REPLACE FUNCTION quorate.put_origin(t bigint[])"
-    " RETURNS void" FUNCTION "DECLARE k bigint := t[1]; d oid :="
-    " (SELECT oid FROM pg_database WHERE datname = current_database());"
+    " RETURNS void" FUNCTION "DECLARE k bigint := t[1];"
     "BEGIN"
     " PERFORM FROM quorate.clusters WHERE key = k AND owner = t[2];"
     " IF NOT FOUND THEN RETURN; END IF;"
-    " IF NOT EXISTS (SELECT FROM quorate.originals m WHERE m.key = k"
-    "  AND m.database = d AND m.written = m.xmin::text) THEN"
+    " IF NOT quorate.is_original(k) THEN"
     "  IF t[7] > 0 THEN PERFORM quorate.put_hold(k, t[6], t[2], t[7]); END IF;"
-    "  INSERT INTO quorate.originals VALUES (k, d, '')"
-    "   ON CONFLICT (key) DO UPDATE SET database = d;"
+    "  INSERT INTO quorate.originals VALUES (k, " DATABASE ", '')"
+    "   ON CONFLICT (key) DO UPDATE SET database = excluded.database;"
     "  UPDATE quorate.originals SET written = xmin::text WHERE key = k;"
     " END IF;"
     " INSERT INTO quorate.origins"

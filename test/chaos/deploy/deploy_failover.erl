@@ -190,7 +190,8 @@ fault(lose_commits, #{database := Database, states := States} = Platform) ->
     Complete = deploy_database:promote_outdated(Database, Write, NobodyContinues),
     Member = list_to_atom(lists:concat(["quorate-", Node])),
     await(fun() ->
-        case deploy_pod:call(Pod, rpc, call, [Member, store_manager, accept, []]) of
+        Accept = [Member, store_manager, accept, [#{hold_timers => false}]],
+        case deploy_pod:call(Pod, rpc, call, Accept) of
             {ok, _} -> true;
             Refused -> Refused
         end

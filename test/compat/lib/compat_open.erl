@@ -45,6 +45,7 @@ check({postgres, Dump}, Title, [{_, Number, Dir}] = Members, Facts) ->
     New = compat_data:start(Adopters, ["--await-restore" | Arguments]),
     %% The exit code is 1 if this is another server than that of the fixture.
     {_, Report} = compat:command(["store", "adopt", "--force", "--timeout", "30s", "-o", "json",
+                                  "--run-work",
                                   "--cluster", cluster(Facts) | target(hd(Adopters))]),
     Whole = {ok, #{in_doubt => [], unreadable => [], lost_in_postgres => 0, lost_on_members => 0}},
     same([Title, ": the adoption loses nothing"], Whole,
@@ -62,7 +63,8 @@ accept_database(Name) ->
     true = compat:await(accepted, fun() ->
         case ask(Name, store_manager, status, []) of
             #{postgres := ready} -> true;
-            #{postgres := suspect} -> element(1, ask(Name, store_manager, accept, [])) =:= ok;
+            #{postgres := suspect} ->
+                element(1, ask(Name, store_manager, accept, [#{hold_timers => false}])) =:= ok;
             Other -> Other
         end
     end),

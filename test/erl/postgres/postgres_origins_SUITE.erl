@@ -31,8 +31,11 @@ a_copy_starts_nothing(Config) ->
     ok = test_postgres:promote(Copy),
     Staging = ct_database:start(Config, "b", [{postgres_failover, true},
                                               {postgres_url, test_postgres:url(Copy)}]),
-    true = await_readiness(Staging, "for production, run `quorate store adopt`, and on a copy of "
-                                    "its database, `quorate store start-empty`"),
+    Commands = "for production, run `quorate store adopt`; on a copy of its database, "
+               "`quorate store start-empty`",
+    true = await_readiness(Staging, Commands),
+    [Detail] = ?awaitMatch([_], details(Staging, postgres_held)),
+    ?assert(has(Detail, Commands), Detail),
     {0, _} = command(Config, Staging, ["store", "start-empty", "--yes"]),
     true = await_readiness(Staging, ok),
     ?assertEqual([], work(Staging)),
@@ -66,6 +69,12 @@ a_laptop_starts_nothing(Config) ->
                                                               [{postgres_failover, true}]))),
     Laptop = ct_database:start(Config, "b", [{postgres_failover, true}]),
     true = await_readiness(Laptop, "ran in a release, and this node doesn't"),
+    Health = quorate_ct:await(held, fun() ->
+        {_, Text} = command(Config, Laptop, ["health"]),
+        has(Text, "postgres_held") andalso {true, Text}
+    end),
+    ?assertNot(has(Health, "Command: quorate store adopt"), Health),
+    ?assertMatch({78, _}, command(Config, Laptop, ["store", "start-empty", "--yes"])),
     ?assertEqual([{job, waiting}], work(start_again(Config, Release, []))).
 
 %% The schema is that of an upgrade, without the columns of the cutoff.
@@ -155,6 +164,11 @@ with_a_job(Node) ->
 work(Node) ->
     true = await_readiness(Node, ok),
     on(Node, fun() -> _ = call(1, notes), ct_billing:work(1) end).
+
+details(Node, Check) ->
+    #{findings := Findings} = ct_database:ask(Node, health_checker, perform_health_check, []),
+    [Detail || #{name := Name, detail := Detail} <- Findings, Name =:= Check,
+               not has(Detail, "running")].
 
 start_again(Config, Node, Settings) ->
     Dir = path(Config, "disk" ++ integer_to_list(erlang:unique_integer([positive]))),
