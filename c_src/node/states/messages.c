@@ -156,6 +156,7 @@ void states_drain(struct node *node)
 void states_turn(struct node *node)
 {
     store_watch(node);
+    pause_turn(node);
     coordinator_turn(node);
     catch_up_turn(node);
     lags_turn(node);

@@ -87,6 +87,7 @@ void states_release(struct node *node)
 
 uint64_t states_deadline_ms(const struct node *node)
 {
-    return u64_min(state_deadline_ms(node->states->table),
-                   entry_rounds_deadline_ms(node));
+    return u64_min(
+        state_deadline_ms(node->states->table),
+        u64_min(entry_rounds_deadline_ms(node), pause_deadline_ms(node)));
 }

@@ -17,6 +17,7 @@ static void open_states(struct node *node)
     transfer_open(node);
     holder_init(node);
     list_init(&node->states->lags.waiting);
+    list_init(&node->states->pause.held);
     list_init(&node->states->folds);
     list_init(&node->states->db_reads);
     list_init(&node->states->waiting_applied);

@@ -44,6 +44,11 @@ static void carry_out(struct node *node, const struct state_effects *effects)
     for (size_t i = 0; i < effects->completion_count; i++) {
         const struct state_completion *done = &effects->completions[i];
 
+        if (node->states->observer != NULL &&
+            (done->type == STATE_WRITE || done->type == STATE_SEAL)) {
+            node->states->observer(node, done->request->id,
+                                   done->type == STATE_WRITE);
+        }
         /* Whoever repairs a replica verifies that itself. */
         if (done->unconfirmed != 0 && !done->request->is_repair) {
             unconfirmed_add(node, done);
@@ -80,11 +85,19 @@ int states_start(struct node *node, const struct state_request *request)
         move.granted = sandbox != NULL ? sandbox->epoch : 0;
         request = &move;
     }
+    if (node->states->observer != NULL && request->type == STATE_WRITE) {
+        node->states->observer(node, bytes_of(NULL, 0), true);
+    }
     rv = state_start(node->states->table, request, node->now_ms, &effects);
     if (rv == 0) {
         carry_out(node, &effects);
     }
     return rv;
+}
+
+void states_observe(struct node *node, states_observer_fn *observer)
+{
+    node->states->observer = observer;
 }
 
 /* Starts a read that writes the newest version back to the replicas. Nobody

@@ -39,6 +39,26 @@ void coordinator_close(struct node *node);
 /* Repeats lost messages, and ends the operations whose time is over. */
 void coordinator_turn(struct node *node);
 
+/* Is called with an empty key when a write begins, and with the state's key
+ * when a write or a seal ends, with any result, before anybody learns of it. */
+typedef void states_observer_fn(struct node *node, struct bytes ended,
+                                bool is_write);
+/* NULL removes the observer. */
+void states_observe(struct node *node, states_observer_fn *observer);
+
+/* --- pause.c -------------------------------------------------------------- */
+
+enum { STATES_PAUSE_MS = 500 }; /* at most */
+
+/* Begins a pause, unless one is on, or has only just ended. */
+void states_pause(struct node *node);
+void states_resume(struct node *node);
+/* Returns whether the write of this request has to wait. The pause then ends
+ * while the request still has time. */
+bool states_pause_delays(struct node *node, const struct request *request);
+void pause_turn(struct node *node);
+uint64_t pause_deadline_ms(const struct node *node);
+
 /* --- unconfirmed.c -------------------------------------------------------- */
 
 void unconfirmed_open(struct node *node);

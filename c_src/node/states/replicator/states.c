@@ -356,6 +356,10 @@ void states_write(struct node *node, struct request *request,
         request_refuse(node, request, api->is_chain ? "busy" : "not_owner");
         return;
     }
+    if (states_pause_delays(node, request)) {
+        list_append(&node->states->pause.held, &request->queue);
+        return;
+    }
     request->writes_state = true;
     write->type = STATE_WRITE;
     write->is_plain = !api->is_chain;

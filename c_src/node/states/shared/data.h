@@ -140,7 +140,18 @@ struct disk_sweep {
     uint64_t cleanup_ms;        /* earliest time for the next such cleanup */
 };
 
+/* pause.c */
+struct write_pause {
+    bool is_on;
+    uint64_t began_ms;
+    uint64_t until_ms; /* its end; if it is over, the end of the rest */
+    struct list held;  /* of struct request */
+};
+
 struct states {
+    struct write_pause pause;
+    /* Sees writes and seals while a backup watches them; else NULL. */
+    void (*observer)(struct node *node, struct bytes ended, bool is_write);
     struct appends appends;
     struct list folds;    /* folding.c: waiting for the thread */
     struct fold *folding; /* in the thread; NULL: none */
