@@ -108,10 +108,16 @@ static void write_state(struct node *node, struct request *request)
 
 void unowned_turn(struct node *node)
 {
-    struct list *first;
+    struct list *all = &node->locks->sealed;
 
-    while ((first = list_take_first(&node->locks->sealed)) != NULL) {
-        write_state(node, LIST_ENTRY(first, struct request, queue));
+    while (!list_is_empty(all)) {
+        struct request *request = LIST_ENTRY(all->next, struct request, queue);
+
+        if (states_pause_delays(node, request)) {
+            return;
+        }
+        list_remove(&request->queue);
+        write_state(node, request);
     }
 }
 
@@ -124,6 +130,7 @@ static void sealed(struct node *node, uint64_t number, struct lock *lock,
     if (request != NULL && done->rv != 0) {
         sealing_fail(node, request, done->rv);
     } else if (request != NULL) {
+        (void)states_pause_delays(node, request); /* it may have little time */
         list_append(&node->locks->sealed, &request->queue);
     }
 }
