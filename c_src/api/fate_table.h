@@ -179,6 +179,7 @@ enum api_fate api_fate(enum api_type type);
 #define FATE_OF_BACKUP_EXPORT         FATE_NONE
 #define FATE_OF_BACKUP_EXPORT_PAGE    FATE_NONE
 #define FATE_OF_BACKUP_VERIFY_EVICTED FATE_NONE
+#define FATE_OF_BACKUP_CHANGES        FATE_NONE
 #define FATE_OF_BACKUP_STORED         FATE_NONE
 
 #endif

@@ -323,6 +323,8 @@
         A(BACKUP), LOCKS_TOO)                                                  \
     ONE(BACKUP_VERIFY_EVICTED, BACKUPS, "verify_evicted", 1, READ, MANAGE,     \
         A(BACKUP), LOCKS_TOO)                                                  \
+    ONE(BACKUP_CHANGES, BACKUPS, "changes", 1, READ, MANAGE, A(BACKUP),        \
+        LOCKS_TOO)                                                             \
     ONE(BACKUP_STORED, BACKUPS, "stored", 1, STATE, MANAGE, A(BACKUP),         \
         LOCKS_TOO)                                                             \
     ONE(BACKUP_NOTE, BACKUPS, "note", 1, LEADER, MANAGE, A(BACKUP), LOCKS_TOO) \

@@ -55,6 +55,7 @@ struct api_backup {
     struct bytes last;  /* id */
     uint64_t digest;
     uint64_t bucket;
+    uint64_t round;
     bool compares;
     bool wakes;
     bool seals;

@@ -170,6 +170,7 @@ static bool is_bulk(enum api_type type)
                                          API_BACKUP_EXPORT_PAGE,
                                          API_BACKUP_IMPORT_PAGE,
                                          API_BACKUP_VERIFY_EVICTED,
+                                         API_BACKUP_CHANGES,
                                          API_DISCARD_COPY};
 
     for (size_t i = 0; i < sizeof(bulk) / sizeof(bulk[0]); i++) {

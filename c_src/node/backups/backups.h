@@ -5,6 +5,7 @@
  *   status.c   the status, metrics, and the steps that are one log command
  *   listing.c  the records of all sandboxes and conflict copies
  *   export.c   reads states
+ *   watch.c    finds what has changed during a backup, with reports.c
  *   import.c   creates sandboxes and copies, and writes their states
  *   *_page.c   do the same for many sandboxes in one call; export_page.c with
  *              export_list.c and export_reads.c

@@ -426,6 +426,7 @@ static void start_export(struct node *node, struct request *request)
     struct state_export *export = add_export(node, request);
 
     if (export != NULL) {
+        listing_find_birth(&node->machine.registry, &request->api);
         export->step =
             compares_versions(node, &request->api) ? STEP_VERSION : STEP_VALUE;
         start_step(node, request);

@@ -18,6 +18,8 @@ struct backups_part {
     uint64_t imported;
     struct list export_pages;
     struct list import_pages;
+    struct list watches; /* watch.c */
+    struct list reports; /* reports.c */
     bool is_closed;
     struct list alarm_reads;   /* alarms.c */
     size_t alarms_reserved;    /* bytes of their states */
@@ -32,6 +34,7 @@ extern const struct handler backups_export_page_handlers[];
 extern const struct handler backups_import_page_handlers[];
 extern const struct handler backups_table_handlers[];
 extern const struct handler backups_verify_handlers[];
+extern const struct handler backups_watch_handlers[];
 
 /* alarms.c */
 void alarm_reads_turn(struct node *node);
@@ -62,6 +65,11 @@ void export_pages_turn(struct node *node);
 void export_pages_event(struct node *node, const struct command_event *event);
 void export_pages_spoil(struct node *node);
 void export_pages_close(struct node *node);
+
+/* listing.c: gives a call without a `birth` that of the sandbox which a list
+ * would have under its id, if there is one. */
+void listing_find_birth(const struct registry *registry,
+                        struct api_request *api);
 
 /* verify.c: returns whether the stamps of all evicted sandboxes have this sum.
  */

@@ -53,6 +53,17 @@ static size_t put_sandboxes(const struct registry *registry, struct bytes after,
     return count;
 }
 
+void listing_find_birth(const struct registry *registry,
+                        struct api_request *api)
+{
+    const struct sandbox *sandbox = registry_sandbox(registry, api->id);
+
+    if (api->backup.created_epoch == 0 && sandbox != NULL &&
+        sandbox->status != SANDBOX_STOPPING && !backup_is_importing(sandbox)) {
+        api->backup.created_epoch = sandbox->created_epoch;
+    }
+}
+
 struct scan {
     uint64_t number;    /* of the request, which may end first */
     struct bytes after; /* after this structure */

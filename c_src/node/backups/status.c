@@ -4,7 +4,7 @@
 #include "api/merge.h"
 #include "base/err.h"
 #include "etf/build.h"
-#include "node/backups/internal.h"
+#include "node/backups/watch.h"
 #include "node/postgres/postgres.h"
 #include "node/shared/metric_read.h"
 #include "node/workers/workers.h"
@@ -259,6 +259,7 @@ void backups_turn(struct node *node)
     export_pages_turn(node);
     import_pages_turn(node);
     alarm_reads_turn(node);
+    watches_turn(node);
 }
 
 static void open_part(struct node *node)
@@ -267,6 +268,8 @@ static void open_part(struct node *node)
     list_init(&node->backups->export_pages);
     list_init(&node->backups->import_pages);
     list_init(&node->backups->alarm_reads);
+    list_init(&node->backups->watches);
+    list_init(&node->backups->reports);
 }
 
 static void close_part(struct node *node)
@@ -275,20 +278,50 @@ static void close_part(struct node *node)
     export_pages_close(node);
     import_pages_close(node);
     alarm_reads_close(node);
+    watches_close(node);
+    reports_close(node);
 }
+
+static void on_event(struct node *node, const struct command_event *event)
+{
+    export_pages_event(node, event);
+    watches_event(node, event);
+}
+
+static void on_state_leaves(struct node *node)
+{
+    export_pages_spoil(node);
+    watches_spoil(node);
+}
+
+static void on_member_down(struct node *node, struct member *member)
+{
+    watches_member_down(node, member);
+    reports_member_down(node, member);
+}
+
+static const struct member_message messages[] = {
+    {.kind = "watch", .is_binary = true, .receive = reports_receive},
+    {.kind = "watched", .is_binary = true, .receive = watches_receive},
+    {.kind = NULL},
+};
 
 const struct part backups_part = {
     .name = "backups",
     .size = sizeof(struct backups_part),
     .place = offsetof(struct node, backups),
-    .handlers = PART_HANDLERS(status_handlers, backups_listing_handlers,
-                              backups_export_handlers, backups_import_handlers,
-                              backups_export_page_handlers,
-                              backups_import_page_handlers,
-                              backups_table_handlers, backups_verify_handlers),
+    .handlers = PART_HANDLERS(
+        status_handlers, backups_listing_handlers, backups_export_handlers,
+        backups_import_handlers, backups_export_page_handlers,
+        backups_import_page_handlers, backups_table_handlers,
+        backups_verify_handlers, backups_watch_handlers),
+    .messages = messages,
     .metrics = metrics,
     .open = open_part,
     .close = close_part,
-    .event = export_pages_event,
-    .state_leaves = export_pages_spoil,
+    .event = on_event,
+    .state_leaves = on_state_leaves,
+    .link_down = watches_link_down,
+    .member_up = reports_member_up,
+    .member_down = on_member_down,
     .tick = tick};

@@ -238,6 +238,7 @@ static const struct {
     {"backup_manager", "export_page", 1, API_BACKUP_EXPORT_PAGE, API_READ},
     {"backup_manager", "verify_evicted", 1, API_BACKUP_VERIFY_EVICTED,
      API_READ},
+    {"backup_manager", "changes", 1, API_BACKUP_CHANGES, API_READ},
     {"backup_manager", "import_page", 1, API_BACKUP_IMPORT_PAGE, API_LEADER},
     {"backup_manager", "import", 1, API_BACKUP_IMPORT, API_LEADER},
     {"backup_manager", "import_state", 2, API_BACKUP_IMPORT_STATE, API_LEADER},
