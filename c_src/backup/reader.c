@@ -40,6 +40,18 @@ static int take_manifest(struct backup_reader *reader, struct bytes frame)
                : rv;
 }
 
+static void init(struct backup_reader *reader, struct repository *repository,
+                 const struct backup_summary *summary)
+{
+    *reader = (struct backup_reader){.repository = repository,
+                                     .summary = *summary,
+                                     .part = &reader->manifest};
+    buf_init(&reader->loaded_bytes, MANIFEST_PART_SIZE_MAX);
+    buf_init(&reader->manifest_bytes, OBJECT_SIZE_MAX);
+    buf_init(&reader->pack, BACKUP_PACK_SIZE_MAX);
+    buf_init(&reader->state, STATE_SIZE_MAX);
+}
+
 int backup_reader_open(struct backup_reader *reader,
                        struct repository *repository,
                        const struct backup_summary *summary)
@@ -49,13 +61,7 @@ int backup_reader_open(struct backup_reader *reader,
     struct buf object;
     int rv;
 
-    *reader = (struct backup_reader){.repository = repository,
-                                     .summary = *summary,
-                                     .part = &reader->manifest};
-    buf_init(&reader->loaded_bytes, MANIFEST_PART_SIZE_MAX);
-    buf_init(&reader->manifest_bytes, OBJECT_SIZE_MAX);
-    buf_init(&reader->pack, BACKUP_PACK_SIZE_MAX);
-    buf_init(&reader->state, STATE_SIZE_MAX);
+    init(reader, repository, summary);
     buf_init(&object, OBJECT_SIZE_MAX);
     rv = repository_get(repository, name.text, &object, &frame);
     if (rv == 0) {
@@ -63,6 +69,20 @@ int backup_reader_open(struct backup_reader *reader,
         rv = rv == ERR_CORRUPT ? repository_damaged(repository, name.text) : rv;
     }
     buf_close(&object);
+    return rv;
+}
+
+int backup_reader_adopt(struct backup_reader *reader,
+                        struct repository *repository,
+                        const struct backup_summary *summary,
+                        const struct buf *manifest)
+{
+    int rv;
+
+    init(reader, repository, summary);
+    reader->manifest_bytes = *manifest;
+    rv = manifest_init(&reader->manifest, buf_bytes(&reader->manifest_bytes));
+    reader->part_index = reader->manifest.part_count;
     return rv;
 }
 
@@ -160,6 +180,30 @@ int backup_reader_find(struct backup_reader *reader,
         }
     }
     return rv != 0 ? rv : ERR_NOT_FOUND;
+}
+
+int backup_reader_find_dropped(struct backup_reader *reader, struct bytes id)
+{
+    const struct object_name name =
+        object_name_of(&reader->summary, ".dropped");
+    struct bytes payload = {0};
+    struct bytes dropped = {0};
+    bool is_found = false;
+    struct cursor ids;
+    struct buf object;
+    int rv = 0;
+
+    buf_init(&object, OBJECT_SIZE_MAX);
+    if (listing_find(&reader->repository->backups, name.text) != NULL) {
+        rv = repository_get(reader->repository, name.text, &object, &payload);
+    }
+    ids = cursor_of(payload);
+    while (rv == 0 && !is_found) {
+        rv = cursor_block(&ids, &dropped) == 0 ? 0 : ERR_NOT_FOUND;
+        is_found = dropped.size == 0 || bytes_equal(dropped, id);
+    }
+    buf_close(&object);
+    return rv;
 }
 
 /* --- Packs ---------------------------------------------------------------- */

@@ -33,6 +33,11 @@ struct backup_reader {
 [[nodiscard]] int backup_reader_open(struct backup_reader *reader,
                                      struct repository *repository,
                                      const struct backup_summary *summary);
+/* The same for a manifest that is not stored yet. Takes the buffer. */
+[[nodiscard]] int backup_reader_adopt(struct backup_reader *reader,
+                                      struct repository *repository,
+                                      const struct backup_summary *summary,
+                                      const struct buf *manifest);
 void backup_reader_close(struct backup_reader *reader);
 
 struct object_name backup_reader_pack_name(const struct backup_reader *reader,
@@ -57,6 +62,11 @@ struct manifest_entry backup_reader_entry(const struct backup_reader *reader,
 [[nodiscard]] int backup_reader_find(struct backup_reader *reader,
                                      struct backup_record *record,
                                      struct manifest_entry *ret_entry);
+
+/* Finds whether a pack may have a state of an id that was removed during the
+ * backup. ERR_NOT_FOUND, without a sentence: it doesn't. */
+[[nodiscard]] int backup_reader_find_dropped(struct backup_reader *reader,
+                                             struct bytes id);
 
 /* Checks that a listing of the series has all parts and packs that the backup
  * uses, with their sizes. It may change the current part. */

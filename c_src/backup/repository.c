@@ -251,6 +251,7 @@ int repository_read_summary(struct repository *repository,
                             struct backup_summary *backup)
 {
     const struct object_name name = object_name_of(backup, ".summary");
+    const struct object_name moment = object_name_of(backup, ".moment");
     struct bytes payload = {0};
     struct buf room;
     int rv;
@@ -260,6 +261,9 @@ int repository_read_summary(struct repository *repository,
     if (rv == 0 && summary_decode(payload, backup) != 0) {
         rv = repository_damaged(repository, name.text);
     }
+    backup->is_moment =
+        rv == 0 && (backup->stop_epoch != 0 ||
+                    listing_find(&repository->backups, moment.text) != NULL);
     buf_close(&room);
     return rv;
 }

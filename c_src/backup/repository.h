@@ -5,6 +5,8 @@
  *   backups/SERIES/NAME-N.pack       states
  *   backups/SERIES/NAME-N.part       the sandboxes of a range of ids
  *   backups/SERIES/NAME.manifest     the parts, and all else of the backup NAME
+ *   backups/SERIES/NAME.moment       it is one moment
+ *   backups/SERIES/NAME.dropped      ids that were removed while it ran
  *   backups/SERIES/NAME.summary      written last
  *   erasures/HASH-EPOCH              a sandbox that restores leave out
  *   marks/KIND-CLUSTER-EPOCH         a restore, or a resumed cluster
@@ -96,7 +98,7 @@ const struct listed_object *listing_find(const struct listing *listing,
 
 /* --- Backups -------------------------------------------------------------- */
 
-/* `ending`: ".summary" or ".manifest". */
+/* `ending`: such as ".summary". */
 struct object_name object_name_of(const struct backup_summary *backup,
                                   const char *ending);
 struct object_name object_name_of_pack(const struct backup_name *series,

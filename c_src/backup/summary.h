@@ -67,6 +67,7 @@ struct backup_summary {
     uint64_t written_size;  /* its own packs and its manifest */
     uint64_t manifest_size; /* uncompressed */
     struct digest manifest_digest;
+    bool is_moment; /* it has an object NAME.moment, or is final */
 };
 
 void summary_encode(struct buf *out, const struct backup_summary *summary);

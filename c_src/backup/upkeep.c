@@ -138,6 +138,21 @@ static int verify_parts(struct verifier *verifier, struct backup_reader *reader)
     return rv;
 }
 
+static int verify_if_listed(struct repository *repository,
+                            struct object_name name)
+{
+    struct bytes payload;
+    struct buf room;
+    int rv = 0;
+
+    buf_init(&room, OBJECT_SIZE_MAX);
+    if (listing_find(&repository->backups, name.text) != NULL) {
+        rv = repository_get(repository, name.text, &room, &payload);
+    }
+    buf_close(&room);
+    return rv;
+}
+
 static int verify_backup(struct verifier *verifier,
                          struct backup_summary *backup)
 {
@@ -150,6 +165,12 @@ static int verify_backup(struct verifier *verifier,
     rv = rv != 0 ? rv : backup_reader_open(&reader, repository, backup);
     rv = rv != 0 ? rv : backup_reader_find_packs(&reader, &repository->backups);
     rv = rv != 0 ? rv : verify_parts(verifier, &reader);
+    rv = rv != 0
+             ? rv
+             : verify_if_listed(repository, object_name_of(backup, ".moment"));
+    rv = rv != 0
+             ? rv
+             : verify_if_listed(repository, object_name_of(backup, ".dropped"));
     backup_reader_close(&reader);
     if (rv == 0) {
         buf_clear(repository->error);

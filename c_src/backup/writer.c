@@ -36,6 +36,7 @@ void backup_writer_init(struct backup_writer *writer,
     buf_init(&writer->manifest, OBJECT_SIZE_MAX / 2);
     buf_init(&writer->pack, BACKUP_PACK_SIZE_MAX);
     buf_init(&writer->objects, OBJECT_SIZE_MAX / 2);
+    buf_init(&writer->dropped, OBJECT_SIZE_MAX / 2);
     sys_random(&seed, sizeof(seed));
     map_init(&writer->previous, UINT32_MAX, seed);
 }
@@ -65,17 +66,19 @@ int backup_writer_follow(struct backup_writer *writer,
 /* The summary goes first: a request that has timed out may have stored it. */
 static void remove_objects(struct backup_writer *writer)
 {
+    static const char *const endings[] = {".summary", ".moment", ".dropped",
+                                          ".manifest"};
     struct storage *storage = writer->repository->storage;
     const struct backup_summary *summary = &writer->summary;
     size_t error_size = storage->error->size;
     struct object_name name;
     int rv = 0;
 
-    if (writer->has_begun_commit) {
-        name = object_name_of(summary, ".summary");
+    for (size_t i = 0; rv == 0 && writer->has_begun_commit &&
+                       i < sizeof(endings) / sizeof(endings[0]);
+         i++) {
+        name = object_name_of(summary, endings[i]);
         rv = storage->remove(storage, name.text);
-        name = object_name_of(summary, ".manifest");
-        rv = rv != 0 ? rv : storage->remove(storage, name.text);
     }
     for (uint32_t i = writer->parts_written; rv == 0 && i > 0; i--) {
         name = object_name_of_part(&summary->series, &summary->name, i);
@@ -98,6 +101,7 @@ void backup_writer_close(struct backup_writer *writer)
     buf_close(&writer->manifest);
     buf_close(&writer->pack);
     buf_close(&writer->objects);
+    buf_close(&writer->dropped);
 }
 
 /* --- Entries -------------------------------------------------------------- */
@@ -187,35 +191,66 @@ static int flush_pack(struct backup_writer *writer)
 }
 
 /* Each start of a sandbox changes the version, but not the bytes. */
-int backup_writer_add(struct backup_writer *writer,
-                      const struct manifest_entry *entry, struct bytes state)
+int backup_writer_store(struct backup_writer *writer, struct bytes state,
+                        struct manifest_entry *entry)
 {
     const struct digest digest = crypto_sha256(state, bytes_of(NULL, 0));
-    struct manifest_entry added = {.size = 0};
-    int rv = 0;
+    int rv;
 
-    if (state.size > 0 &&
-        (!backup_writer_previous(writer, entry->record, &added) ||
-         added.size != state.size ||
-         !bytes_equal(digest_bytes(&added.digest), digest_bytes(&digest)))) {
-        added = (struct manifest_entry){.size = (uint32_t)state.size,
-                                        .pack = writer->pack_count,
-                                        .offset = (uint32_t)writer->pack.size,
-                                        .digest = digest};
-        rv = compression_put(&writer->repository->compression, state,
-                             &writer->pack);
-        added.frame_size = (uint32_t)writer->pack.size - added.offset;
-        writer->changed++;
+    if (state.size == 0) {
+        *entry = (struct manifest_entry){.size = 0};
+        return 0;
     }
-    added.record = entry->record;
-    added.version = entry->version;
-    added.stamp = entry->stamp;
-    rv = rv != 0 ? rv : backup_writer_add_entry(writer, &added);
+    if (entry->size == state.size &&
+        bytes_equal(digest_bytes(&entry->digest), digest_bytes(&digest))) {
+        return 0;
+    }
+    *entry = (struct manifest_entry){.size = (uint32_t)state.size,
+                                     .pack = writer->pack_count,
+                                     .offset = (uint32_t)writer->pack.size,
+                                     .digest = digest};
+    rv =
+        compression_put(&writer->repository->compression, state, &writer->pack);
+    entry->frame_size = (uint32_t)writer->pack.size - entry->offset;
+    writer->changed++;
     return rv == 0 && writer->pack.size >= BACKUP_PACK_SIZE ? flush_pack(writer)
                                                             : rv;
 }
 
+int backup_writer_add(struct backup_writer *writer,
+                      const struct manifest_entry *entry, struct bytes state)
+{
+    struct manifest_entry added = {.size = 0};
+    int rv;
+
+    if (state.size > 0) {
+        (void)backup_writer_previous(writer, entry->record, &added);
+    }
+    rv = backup_writer_store(writer, state, &added);
+    added.record = entry->record;
+    added.version = entry->version;
+    added.stamp = entry->stamp;
+    return rv != 0 ? rv : backup_writer_add_entry(writer, &added);
+}
+
+void backup_writer_drop(struct backup_writer *writer, struct bytes record)
+{
+    struct backup_record dropped = {.id = record};
+
+    ensure(record.size == 0 || backup_record_decode(record, &dropped) == 0);
+    buf_put_block(&writer->dropped, dropped.id);
+}
+
 /* --- Parts ---------------------------------------------------------------- */
+
+static int complete_manifest(struct backup_writer *writer)
+{
+    int rv = buf_error(&writer->objects);
+
+    buf_put_bytes(&writer->manifest, buf_bytes(&writer->objects));
+    manifest_put_basis(&writer->manifest, &writer->basis);
+    return rv != 0 ? rv : buf_error(&writer->manifest);
+}
 
 /* Compresses `manifest` into an object. */
 static int write_items(struct backup_writer *writer, struct object_name name,
@@ -302,16 +337,41 @@ int backup_writer_reach(struct backup_writer *writer, struct bytes id)
     return writer->manifest.size >= size ? flush_part(writer, id) : 0;
 }
 
+int backup_writer_begin_again(struct backup_writer *writer)
+{
+    struct backup_summary *summary = &writer->summary;
+    const struct manifest *draft = &writer->base.manifest;
+    int rv = writer->pack.size > 0 ? flush_pack(writer) : 0;
+
+    rv = rv != 0 ? rv : complete_manifest(writer);
+    if (rv != 0) {
+        return rv;
+    }
+    backup_reader_close(&writer->base);
+    rv = backup_reader_adopt(&writer->base, writer->repository, summary,
+                             &writer->manifest);
+    buf_init(&writer->manifest, OBJECT_SIZE_MAX / 2);
+    buf_clear(&writer->objects);
+    for (size_t i = 0; i < draft->pack_count; i++) {
+        manifest_put_pack(&writer->objects, &draft->packs[i]);
+    }
+    summary->sandboxes = 0;
+    summary->copies = 0;
+    summary->unreadable = 0;
+    summary->states_size = 0;
+    writer->basis.stamps = 0;
+    writer->part = (struct manifest_part){.size = 0};
+    return rv;
+}
+
 /* --- The end -------------------------------------------------------------- */
 
 static int write_manifest(struct backup_writer *writer)
 {
     struct backup_summary *summary = &writer->summary;
     uint64_t size = 0;
-    int rv = buf_error(&writer->objects);
+    int rv = complete_manifest(writer);
 
-    buf_put_bytes(&writer->manifest, buf_bytes(&writer->objects));
-    manifest_put_basis(&writer->manifest, &writer->basis);
     summary->manifest_size = writer->manifest.size;
     summary->manifest_digest =
         crypto_sha256(buf_bytes(&writer->manifest), bytes_of(NULL, 0));
@@ -320,6 +380,32 @@ static int write_manifest(struct backup_writer *writer)
              : write_items(writer, object_name_of(summary, ".manifest"), &size);
     buf_close(&writer->manifest);
     return rv;
+}
+
+/* Deletes the parts that were written again. */
+static void remove_unused_parts(struct backup_writer *writer,
+                                const struct manifest *manifest)
+{
+    const struct backup_summary *summary = &writer->summary;
+    struct storage *storage = writer->repository->storage;
+    size_t error_size = storage->error->size;
+
+    for (uint32_t number = 1; number <= writer->parts_written; number++) {
+        const struct object_name name =
+            object_name_of_part(&summary->series, &summary->name, number);
+        bool is_used = false;
+
+        for (size_t i = 0; !is_used && i < manifest->part_count; i++) {
+            const struct manifest_pack *object = &manifest->parts[i].object;
+
+            is_used = object->number == number &&
+                      strcmp(object->backup.text, summary->name.text) == 0;
+        }
+        if (!is_used && storage->remove(storage, name.text) != 0) {
+            break; /* `prune` removes them with the series */
+        }
+    }
+    buf_truncate(storage->error, error_size);
 }
 
 /* Reads the manifest back, and looks for its packs: `prune` may have deleted
@@ -336,9 +422,32 @@ static int check_objects(struct backup_writer *writer)
     rv = rv != 0 ? rv
                  : repository_list(writer->repository, folder.text, &listing);
     rv = rv != 0 ? rv : backup_reader_find_packs(&reader, &listing);
+    if (rv == 0) {
+        remove_unused_parts(writer, &reader.manifest);
+    }
     listing_close(&listing);
     backup_reader_close(&reader);
     return rv;
+}
+
+/* These are objects of their own, since earlier releases refuse a summary with
+ * further fields. */
+static int write_notes(struct backup_writer *writer)
+{
+    const struct object_name moment =
+        object_name_of(&writer->summary, ".moment");
+    const struct object_name dropped =
+        object_name_of(&writer->summary, ".dropped");
+    int rv = buf_error(&writer->dropped);
+
+    if (rv == 0 && writer->dropped.size > 0) {
+        rv = repository_put(writer->repository, dropped.text,
+                            buf_bytes(&writer->dropped), NULL);
+    }
+    return rv == 0 && writer->summary.is_moment
+               ? repository_put(writer->repository, moment.text,
+                                bytes_of(NULL, 0), NULL)
+               : rv;
 }
 
 int backup_writer_commit(struct backup_writer *writer)
@@ -356,6 +465,7 @@ int backup_writer_commit(struct backup_writer *writer)
     writer->has_begun_commit = true;
     rv = write_manifest(writer);
     rv = rv != 0 ? rv : check_objects(writer);
+    rv = rv != 0 ? rv : write_notes(writer);
     if (rv != 0) {
         return rv;
     }

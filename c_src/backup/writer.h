@@ -14,7 +14,7 @@
 
 struct backup_writer {
     struct repository *repository;
-    /* The caller sets the cluster, the epochs and the times. */
+    /* The caller sets the cluster, the epochs, the times and `is_moment`. */
     struct backup_summary summary;
     size_t part_size;            /* at which a part ends */
     struct manifest_basis basis; /* the caller sets the epoch */
@@ -30,8 +30,9 @@ struct backup_writer {
     uint64_t changed;    /* states in its own packs */
     struct backup_reader base;
     struct map
-        previous;    /* places in its current part, by backup_record_key() */
-    size_t position; /* in that part, after the entry that was found last */
+        previous;       /* places in its current part, by backup_record_key() */
+    size_t position;    /* in that part, after the entry that was found last */
+    struct buf dropped; /* blocks: ids with a state in a pack, but no entry */
     bool has_begun_commit;
     bool is_committed;
 };
@@ -70,6 +71,20 @@ bool backup_writer_previous(struct backup_writer *writer, struct bytes record,
 [[nodiscard]] int backup_writer_add(struct backup_writer *writer,
                                     const struct manifest_entry *entry,
                                     struct bytes state);
+
+/* Puts a state into a pack, unless `entry` has the same bytes, and sets the
+ * entry's size, place and digest. */
+[[nodiscard]] int backup_writer_store(struct backup_writer *writer,
+                                      struct bytes state,
+                                      struct manifest_entry *entry);
+
+/* Notes that a record has lost its entry, so that an erasure still learns that
+ * a pack has its state. Empty: any record may have. */
+void backup_writer_drop(struct backup_writer *writer, struct bytes record);
+
+/* Makes all that was added so far the base. The caller then goes through the
+ * ranges once more. */
+[[nodiscard]] int backup_writer_begin_again(struct backup_writer *writer);
 
 /* Adds an entry whose state is in the base, or is unreadable. */
 [[nodiscard]] int backup_writer_add_entry(struct backup_writer *writer,
