@@ -4,7 +4,6 @@
 #include "base/ascii.h"
 #include "base/err.h"
 #include "base/fields.h"
-#include "cli/backup/tables.h"
 #include "command/command.h"
 #include "etf/reader.h"
 
@@ -257,7 +256,7 @@ int cluster_save(struct member_session *session,
     }
     rv = buf_error(&item);
     buf_close(&item);
-    return rv != 0 ? rv : backup_tables_save(session, manifest);
+    return rv;
 }
 
 int cluster_restore_labels(struct member_session *session,

@@ -66,8 +66,7 @@ struct cluster_text {
 };
 struct cluster_text cluster_text(uint64_t id);
 
-/* Appends the members, the labels of the workers and the cluster's tables to a
- * manifest. */
+/* Appends the members and the labels of the workers to a manifest. */
 [[nodiscard]] int cluster_save(struct member_session *session,
                                const struct cluster_view *view,
                                struct buf *manifest);

@@ -1,14 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0
- * `quorate backup create`, and `quorate backup resume`, which undoes the stop
- * of a final backup. */
-#include "backup/notes.h"
+ * `quorate backup create`. */
 #include "backup/writer.h"
 #include "base/err.h"
 #include "cli/backup/cluster.h"
-#include "cli/backup/copy.h"
 #include "cli/backup/export.h"
 #include "cli/backup/lineage.h"
 #include "cli/backup/location.h"
+#include "cli/backup/moment.h"
+#include "cli/backup/tables.h"
 #include "cli/client/job.h"
 #include "command/command.h"
 #include "io/sys.h"
@@ -18,6 +17,7 @@
 enum {
     SERIES_AGE_MAX_S = 7 * 24 * 3600, /* then the next backup is a full one */
     LEASES_POLL_MS = 100,
+    COPIES_MAX = 4, /* for one moment; all but the first only compare */
     UNREADABLE_TOLD_MAX = 100,
     UNREADABLE_LISTED_MAX = REGISTRY_SANDBOXES_MAX,
 };
@@ -26,6 +26,7 @@ struct creation {
     struct backup_job *job;
     struct cluster_view view; /* at the beginning */
     struct backup_writer writer;
+    struct moment moment;
     struct buf unreadable; /* their ids, as elements of a list */
     uint64_t done;
     bool is_final;
@@ -156,12 +157,10 @@ static int take(void *arg, const struct exported *exported)
     switch (exported->outcome) {
     case EXPORT_READ:
         entry.version = exported->version;
-        /* A copy without a state is still being written. */
-        return exported->state.size == 0 &&
-                       exported->listed.record.kind == BACKUP_COPY
-                   ? 0
-                   : backup_writer_add(&creation->writer, &entry,
-                                       exported->state);
+        return exported_is_present(exported)
+                   ? backup_writer_add(&creation->writer, &entry,
+                                       exported->state)
+                   : 0;
     case EXPORT_UNCHANGED:
         return backup_writer_add_entry(&creation->writer, &entry);
     case EXPORT_UNREADABLE:
@@ -220,6 +219,45 @@ static int export_parts(struct creation *creation)
     return rv != 0 ? rv : export_part(creation, base->part_count);
 }
 
+static int copy_all(struct creation *creation)
+{
+    int rv = export_parts(creation);
+
+    return rv != 0 ? rv
+                   : backup_verify_evicted(creation->job->session,
+                                           creation->writer.basis.stamps);
+}
+
+/* Changes that no watch has seen are found as by an incremental backup. */
+static int copy_again(struct creation *creation)
+{
+    int rv = backup_writer_begin_again(&creation->writer);
+
+    backup_writer_drop(&creation->writer, bytes_of(NULL, 0));
+    creation->reads_all = false;
+    creation->done = 0;
+    buf_clear(&creation->unreadable);
+    return rv != 0 ? rv : copy_all(creation);
+}
+
+static int copy_one_moment(struct creation *creation)
+{
+    struct moment *moment = &creation->moment;
+    int rv = moment_watch(moment);
+
+    rv = rv != 0 ? rv : copy_all(creation);
+    rv = rv != 0 ? rv : moment_settle(moment, &creation->writer);
+    for (int i = 1; rv == 0 && i < COPIES_MAX && moment_may_come(moment); i++) {
+        rv = moment_watch(moment);
+        if (rv != 0 || moment->obstacle != NULL) {
+            break;
+        }
+        rv = copy_again(creation);
+        rv = rv != 0 ? rv : moment_settle(moment, &creation->writer);
+    }
+    return rv;
+}
+
 /* A member that has merged into another cluster, or has lost its disk, would
  * have answered that the sandboxes are gone. */
 static int commit(struct creation *creation)
@@ -249,7 +287,14 @@ static int commit(struct creation *creation)
     summary->stop_epoch = creation->is_final ? view.since : 0;
     summary->duration_ms = backup_job_ms(job);
     summary->began_ms = sys_wall_ms() - summary->duration_ms;
+    summary->is_moment = creation->is_final || creation->moment.is_reached;
     rv = cluster_save(job->session, &view, &creation->writer.manifest);
+    if (creation->moment.is_reached) {
+        buf_put_bytes(&creation->writer.manifest,
+                      buf_bytes(&creation->moment.tables));
+    } else if (rv == 0) {
+        rv = backup_tables_save(job->session, &creation->writer.manifest);
+    }
     return rv != 0 ? rv : backup_writer_commit(&creation->writer);
 }
 
@@ -266,6 +311,7 @@ static void put_result(struct creation *creation)
                     ? "full"
                     : "incremental");
     pair_bool(&job->result, "final", creation->is_final);
+    pair_bool(&job->result, "one_moment", summary->is_moment);
     pair_bool(&job->result, "encrypted", job->repository.key.is_set);
     pair_u64(&job->result, "sandboxes", summary->sandboxes);
     pair_u64(&job->result, "copies", summary->copies);
@@ -273,6 +319,9 @@ static void put_result(struct creation *creation)
     pair_u64(&job->result, "states_bytes", summary->states_size);
     pair_u64(&job->result, "written_bytes", summary->written_size);
     pair_u64(&job->result, "duration_ms", backup_job_ms(job));
+    if (!summary->is_moment) {
+        moment_tell_lack(job, summary, &creation->moment);
+    }
     if (summary->unreadable > 0) {
         etf_put_nil(&creation->unreadable);
         pair_raw(&job->result, "unreadable", buf_bytes(&creation->unreadable));
@@ -297,10 +346,9 @@ static int write_backup(struct creation *creation)
     rv = choose_base(creation);
     if (rv == 0 && creation->is_final) {
         rv = stop_cluster(creation);
-    }
-    rv = rv != 0 ? rv : export_parts(creation);
-    if (rv == 0) {
-        rv = backup_verify_evicted(job->session, creation->writer.basis.stamps);
+        rv = rv != 0 ? rv : copy_all(creation);
+    } else if (rv == 0) {
+        rv = copy_one_moment(creation);
     }
     return rv != 0 ? rv : commit(creation);
 }
@@ -363,6 +411,7 @@ static int create(struct backup_job *job)
     }
     session_catch_signals();
     buf_init(&creation.unreadable, OBJECT_SIZE_MAX);
+    moment_init(&creation.moment, job);
     rv = write_backup(&creation);
     if (rv == 0) {
         put_result(&creation);
@@ -380,100 +429,10 @@ static int create(struct backup_job *job)
                                    "command, or run `quorate backup resume`");
     }
     backup_writer_close(&creation.writer);
+    moment_close(&creation.moment);
     buf_close(&creation.unreadable);
     return rv;
 }
 
 const struct question backup_create_question = {
     .work = create, .name = "backup", .is_slow = true};
-
-/* --- Resuming ------------------------------------------------------------- */
-
-/* Restores raise the epochs far above those of the cluster that they restore. A
- * mark below the epoch of its stop is of the restore that made this cluster.
- * After a recovery the cluster has another id, but knows its repository. */
-static int check_not_restored(struct backup_job *job,
-                              const struct cluster_view *view)
-{
-    struct listing marks = {0};
-    struct mark mark;
-    int rv = repository_list(&job->repository, NOTES_MARKS, &marks);
-
-    for (size_t i = 0; rv == 0 && i < marks.count; i++) {
-        if (mark_read(marks.objects[i].name.text, &mark) &&
-            mark.kind == MARK_RESTORED && mark.epoch > view->since &&
-            (mark.cluster == view->cluster.id ||
-             job->repository.id == view->repository)) {
-            rv = backup_fail(job, ERR_EXISTS,
-                             "a backup of this cluster was restored into "
-                             "another cluster, which may run the same "
-                             "sandboxes; this cluster stays stopped");
-        }
-    }
-    listing_close(&marks);
-    return rv;
-}
-
-/* `restore` and `resume` each write their mark, and then look for the mark of
- * the other command. So at most one of them relies on the final backup. */
-static int mark_resumed(struct backup_job *job, const struct cluster_view *view)
-{
-    const struct object_name name =
-        mark_name(&(struct mark){.kind = MARK_RESUMED,
-                                 .cluster = view->cluster.id,
-                                 .epoch = view->since});
-    int rv = backup_job_open(job, job->options->local.words[0], false);
-
-    if (rv == 0 && job->repository.id != view->repository &&
-        job->options->local.force == 0) {
-        return backup_fail(job, ERR_REFUSED,
-                           "the cluster was stopped for a backup in another "
-                           "repository; name that, or give --force if it is "
-                           "lost and was never restored");
-    }
-    rv = rv != 0 ? rv : copy_check_repository(job, view);
-    rv = rv != 0 ? rv : check_not_restored(job, view);
-    rv = rv != 0 ? rv
-                 : repository_put(&job->repository, name.text,
-                                  bytes_of(NULL, 0), NULL);
-    return rv != 0 ? rv : check_not_restored(job, view);
-}
-
-static int resume(struct backup_job *job)
-{
-    struct cluster_view view;
-    int rv = backup_job_connect(job);
-
-    rv = rv != 0 ? rv : cluster_view_ask(job->session, &view);
-    if (rv != 0) {
-        return rv;
-    }
-    if (view.phase != BACKUPS_STOPPED && view.awaits_restore) {
-        backup_tell(job,
-                    "the cluster is not stopped for a final backup: it is a "
-                    "new cluster. If the stopped cluster is gone, restore its "
-                    "final backup, or run `quorate store adopt`");
-        return 0;
-    }
-    if (view.phase != BACKUPS_STOPPED) {
-        backup_tell(job, "the cluster is not stopped for a final backup");
-        return 0;
-    }
-    rv = mark_resumed(job, &view);
-    if (rv == ERR_EXISTS) {
-        return ERR_REFUSED; /* --force is only for a lost repository */
-    }
-    if (rv != 0 && job->options->local.force != 0) {
-        backup_tell_error(job, "; --force resumes it nevertheless");
-        rv = 0;
-    }
-    if (rv != 0) {
-        return rv;
-    }
-    pair_u64(session_begin_backup(job->session, "resume_cluster", 1), "epoch",
-             view.since);
-    return session_call_ok(job->session);
-}
-
-const struct question backup_resume_question = {
-    .work = resume, .name = "resume", .is_slow = true};

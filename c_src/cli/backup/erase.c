@@ -270,6 +270,11 @@ static int has_sandbox(struct erasure *erasure, struct backup_summary *backup,
         *ret_has = rv != ERR_NOT_FOUND;
         rv = *ret_has ? rv : 0;
     }
+    if (!*ret_has) {
+        rv = backup_reader_find_dropped(&reader, erasure->id);
+        *ret_has = rv != ERR_NOT_FOUND;
+        rv = *ret_has ? rv : 0;
+    }
     backup_reader_close(&reader);
     if (rv == ERR_CORRUPT) {
         backup_tell_error(erasure->job, "");

@@ -5,10 +5,13 @@
 #include "base/ensure.h"
 #include "dist/frame.h"
 #include "etf/match.h"
+#include "registry/conflict_copies.h"
 #include "registry/evicted.h"
 
 /* Reads at a time. More would gain little, and delay the calls of users. */
 enum { WINDOW = 16 };
+/* The same for changed states, for which writes may be waiting. */
+enum { KEYS_WINDOW = 128 };
 
 /* --- Pages ---------------------------------------------------------------- */
 
@@ -229,6 +232,55 @@ static int export_each(struct member_session *session, struct bytes page,
             rv = take_state(session, exporter, page);
         } else if (listed.record.sandbox.status != BACKUP_IMPORTING) {
             rv = ask_state(session, exporter, &listed, offset);
+        }
+    }
+    return rv;
+}
+
+static int ask_key(struct member_session *session, struct bytes key,
+                   size_t offset)
+{
+    struct term_map *call = session_begin_backup(session, "export", 1);
+
+    if (key.size == REGISTRY_COPY_KEY_SIZE && registry_id_is_reserved(key)) {
+        pair_u64(call, "copy", big_endian_get(key.data + key.size - 8, 8));
+    } else {
+        pair_binary(call, "id", key);
+    }
+    return session_send(session, offset);
+}
+
+static int take_key(struct member_session *session, struct bytes keys,
+                    backup_key_cb *take, void *arg)
+{
+    struct exported exported = {.outcome = EXPORT_READ};
+    struct fields fields = fields_of(keys);
+    struct session_answer answer;
+    int rv = session_take(session, &answer);
+
+    if (rv != 0) {
+        return rv;
+    }
+    (void)take_bytes(&fields, answer.user);
+    return read_answer(&answer, &exported)
+               ? take(arg, take_block(&fields, 1, SIZE_MAX), &exported)
+               : session_unexpected(session, &answer);
+}
+
+int backup_export_keys(struct member_session *session, struct bytes keys,
+                       backup_key_cb *take, void *arg)
+{
+    struct fields rest = fields_of(keys);
+    int rv = 0;
+
+    while (rv == 0 && (fields_more(&rest) || session_pending(session) > 0)) {
+        if (fields_more(&rest) && session_pending(session) < KEYS_WINDOW) {
+            size_t offset = keys.size - cursor_left(&rest.cursor);
+            struct bytes key = take_block(&rest, 1, REGISTRY_ID_SIZE_MAX);
+
+            rv = rest.rv != 0 ? rest.rv : ask_key(session, key, offset);
+        } else {
+            rv = take_key(session, keys, take, arg);
         }
     }
     return rv;

@@ -41,6 +41,15 @@ struct exported {
     struct manifest_entry known;  /* UNCHANGED */
 };
 
+/* Returns whether a state that was asked for gets an entry. A copy without a
+ * state is still being written. */
+static inline bool exported_is_present(const struct exported *exported)
+{
+    return exported->outcome == EXPORT_READ &&
+           (exported->state.size > 0 ||
+            exported->listed.record.kind != BACKUP_COPY);
+}
+
 struct exporter {
     /* Finds the entry that the caller has of a record; may be NULL. */
     bool (*known)(void *arg, struct bytes record,
@@ -58,6 +67,15 @@ struct exporter {
 [[nodiscard]] int backup_export(struct member_session *session,
                                 struct id_range range,
                                 const struct exporter *exporter);
+
+typedef int backup_key_cb(void *arg, struct bytes key,
+                          const struct exported *exported);
+
+/* Reads whatever these keys have now. Each is a block with the id of a sandbox,
+ * or the key of a conflict copy. */
+[[nodiscard]] int backup_export_keys(struct member_session *session,
+                                     struct bytes keys, backup_key_cb *take,
+                                     void *arg);
 
 enum export_change {
     CHANGED_NOTHING,

@@ -32,6 +32,7 @@ static void put_row(struct buf *rows, const struct backup_summary *backup,
     pair_string(&row, "status", status);
     if (is_readable) {
         pair_string(&row, "cluster", cluster_text(backup->cluster.id).text);
+        pair_bool(&row, "one_moment", backup->is_moment);
         pair_u64(&row, "began_ms", backup->began_ms);
         pair_u64(&row, "duration_ms", backup->duration_ms);
         pair_u64(&row, "sandboxes", backup->sandboxes);
@@ -68,9 +69,13 @@ static int list(struct backup_job *job)
 }
 
 static const struct column columns[] = {
-    {"NAME", "name", cell_value},           {"KIND", "kind", cell_value},
-    {"STATUS", "status", cell_value},       {"CLUSTER", "cluster", cell_value},
-    {"SANDBOXES", "sandboxes", cell_value}, {0},
+    {"NAME", "name", cell_value},
+    {"KIND", "kind", cell_value},
+    {"STATUS", "status", cell_value},
+    {"CLUSTER", "cluster", cell_value},
+    {"SANDBOXES", "sandboxes", cell_value},
+    {"ONE MOMENT", "one_moment", cell_value},
+    {0},
 };
 
 const struct question backup_list_question = {
