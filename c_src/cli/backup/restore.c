@@ -10,6 +10,7 @@
 #include "cli/backup/import.h"
 #include "cli/backup/lineage.h"
 #include "cli/backup/location.h"
+#include "cli/backup/moment.h"
 #include "cli/backup/sandboxes.h"
 #include "command/command.h"
 #include "io/sys.h"
@@ -383,6 +384,7 @@ static void put_result(struct restoration *restoration, uint64_t epoch)
     const struct import *import = &restoration->import;
 
     pair_string(&job->result, "backup", restoration->summary->name.text);
+    pair_bool(&job->result, "one_moment", restoration->summary->is_moment);
     pair_u64(&job->result, "sandboxes", import->sandboxes);
     pair_u64(&job->result, "copies", import->copies);
     pair_u64(&job->result, "erased", import->erased);
@@ -463,6 +465,9 @@ static int restore(struct backup_job *job)
 
     rv = rv != 0 ? rv
                  : repository_choose(&job->repository, local->backup, &summary);
+    if (rv == 0 && !summary.is_moment) {
+        moment_tell_lack(job, &summary, NULL);
+    }
     rv = rv != 0 ? rv : import_open(&restoration.import, job, &summary);
     rv = rv != 0 ? rv : backup_job_connect(job);
     rv = rv != 0 ? rv
