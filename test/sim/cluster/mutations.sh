@@ -233,6 +233,14 @@ pins='rf=1 is_automatic=1 on_stop=0 durable_disks=0 members=5 workers=0 remove_m
 try removal_misses_a_move "$unhealed|$lost" node/membership/replicas.c \
     ' + count_coming(node, id)' ''
 
+pins='backup=300 members=3 holders=8 duration_ms=10000'
+try ended_writes_are_not_reported 'torn backup' node/backups/reports.c \
+    'if (ended.size > 0) {' 'if (ended.size > 0 && !is_write) {'
+try moment_beside_writes 'torn backup' node/backups/reports.c \
+    'reporter->has_written |= is_write;' ''
+try deletions_are_not_reported 'torn backup' node/backups/watch.c \
+    'event->type != EVENT_MOVING &&' 'event->type != EVENT_MOVING && !changes_data(event) &&'
+
 pins='restore=1 workers=0'
 try read_misses_a_restore "$lost" node/calls/absence.c 'mode_is_restoring(&node->machine) ||' ''
 
