@@ -220,10 +220,19 @@ int pg_check_rows(struct pg_link *link, const struct pg_job *job)
 
 /* --- Writing -------------------------------------------------------------- */
 
+/* A person who deletes a row leaves its patches behind. So the first row of a
+ * sandbox drops them too, although its predecessor names none. */
+static bool may_have_patches(const struct pg_slot *slot)
+{
+    return slot->row.record.piece_count > 0 || slot->row.is_damaged ||
+           slot->row.revision == 0 ||
+           slot->row.created_epoch != slot->change.next.created_epoch;
+}
+
 static uint64_t flags_of(const struct pg_slot *slot)
 {
     const struct pg_change *change = &slot->change;
-    bool has_patches = slot->row.record.piece_count > 0 || slot->row.is_damaged;
+    bool has_patches = may_have_patches(slot);
 
     return (change->next.is_in_doubt ? PG_IS_IN_DOUBT : 0U) |
            (change->sets_entry ? PG_SETS_ENTRY : 0U) |
