@@ -6,7 +6,7 @@
  * relies on it.
  *
  * Likewise, a cluster that restores a backup, or waits for one, doesn't know
- * yet which ids exist. */
+ * yet which ids exist. Nor does one that PostgreSQL holds. */
 #include "base/err.h"
 #include "etf/term.h"
 #include "node/calls/internal.h"
@@ -32,11 +32,17 @@ bool absence_needs_log(const struct node *node, const struct api_request *api)
     return sandbox == NULL || sandbox->mode != SANDBOX_AVAILABLE;
 }
 
+static bool awaits_states(const struct node *node)
+{
+    return mode_is_restoring(&node->machine) || node_awaits_restore(node) ||
+           (registry_has_no_sandbox(&node->machine.registry) &&
+            parts_await_states(node));
+}
+
 bool absence_awaits_restore(const struct node *node,
                             const struct api_request *api)
 {
-    return (mode_is_restoring(&node->machine) || node_awaits_restore(node)) &&
-           evicted_only_reads(api) &&
+    return awaits_states(node) && evicted_only_reads(api) &&
            (api->type != API_SANDBOX || api->route != API_LOCAL) &&
            buf_error(&node->result.term) == 0 &&
            is_not_found(buf_bytes(&node->result.term));

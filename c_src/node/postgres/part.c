@@ -327,4 +327,5 @@ const struct part postgres_part = {
     .role_changed = notice_leadership,
     .entry_store = &postgres_entry_store,
     .keeps_loaded = keeps_loaded,
+    .awaits_states = postgres_may_be_held,
     .defers_answer = answers_defer};

@@ -226,6 +226,11 @@ bool parts_continue(const struct node *node, uint64_t cluster)
     return *part == NULL || (*part)->continues(node, cluster);
 }
 
+bool parts_await_states(const struct node *node)
+{
+    RETURN_ANSWER(bool, false, awaits_states, node);
+}
+
 bool parts_are_hearing(const struct node *node, uint64_t id)
 {
     RETURN_ANSWER(bool, false, is_heard, node, id);

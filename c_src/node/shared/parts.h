@@ -121,6 +121,9 @@ struct part {
     /* Returns whether this leader is about to set a new cluster's first epoch,
      * which a creation would prevent. */
     bool (*delays_creations)(const struct node *node);
+    /* Returns whether this empty cluster may be about to get the states of an
+     * earlier one. */
+    bool (*awaits_states)(const struct node *node);
     /* Returns whether this leader must not propose the command now. */
     bool (*delays_command)(const struct node *node,
                            const struct command *command);
@@ -181,6 +184,7 @@ bool parts_keep_link(const struct node *node, struct bytes name,
 bool parts_keep_loaded(const struct node *node, const struct sandbox *sandbox);
 enum majority parts_majority(const struct node *node);
 bool parts_delay_creations(const struct node *node);
+bool parts_await_states(const struct node *node);
 bool parts_delay_command(const struct node *node,
                          const struct command *command);
 bool parts_delay_snapshot(struct node *node, uint64_t index);
