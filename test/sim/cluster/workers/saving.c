@@ -185,6 +185,12 @@ static void loaded(struct counter *counter)
     struct life *life = &counter->life;
     const uint64_t timer_ms = life->timer_ms;
 
+    /* The server crashes, and its next start finds that the state is lost. */
+    if (caller_got(caller, "{error,corrupt}") && world.has_lost_rows) {
+        history_check_loss(counter->row.id);
+        counter_end(counter, ENDING_FAILED, "corrupt");
+        return;
+    }
     if (!caller_got(caller, "{ok,")) {
         caller_require(caller, caller_got(caller, "{error,not_found}"));
         return;
