@@ -29,7 +29,8 @@ uint32_t upgrade_known_version(void)
     const struct host *host = world.current;
 
     return world.shape.upgrades &&
-                   (host->disk == NULL || is_new[host_index(host)])
+                   (host->disk == NULL || host_is_stranger(host) ||
+                    is_new[host_index(host)])
                ? NEXT_VERSION
                : COMMAND_VERSION_MAX;
 }

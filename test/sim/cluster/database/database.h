@@ -7,7 +7,11 @@
  *   statements.c   their way to the server and back, locks, and late commits
  *   connections.c  the members' connections, as system/libpq.c shows them
  *   standby.c      promotions of a standby, which may lack commits
- *   faults.c       outages, stalls and slow commits */
+ *   tables.c       the simulator's own reads and copies of the tables
+ *   faults.c       outages, stalls, slow commits and late statements
+ *   recoveries.c   restores, deleted rows and adoptions, as the operator's
+ * tasks stranger.c     a member of another cluster sharing.c      what the
+ * operator lets that member do */
 #ifndef QUORATE_TEST_SIM_CLUSTER_DATABASE_DATABASE_H
 #define QUORATE_TEST_SIM_CLUSTER_DATABASE_DATABASE_H
 
@@ -19,8 +23,14 @@ void database_step(void);
 void database_repair(void);
 void database_end(void);
 
+/* All zero: there is no row, or a tombstone. */
+struct row_head {
+    uint64_t birth;
+    uint64_t revision;
+};
+
 /* Appends the committed value of a state's row, with its patches. */
-void database_read(uint64_t key, const char *id, struct buf *value);
+struct row_head database_read(uint64_t key, const char *id, struct buf *value);
 
 void database_watch(const struct node *node); /* after each turn */
 /* Returns whether a standby was promoted that the members may refuse until the
@@ -28,5 +38,9 @@ void database_watch(const struct node *node); /* after each turn */
 bool database_may_be_suspect(void);
 /* Returns whether commits are missing, or are about to be. */
 bool database_lacks_commits(void);
+
+#define DECLARE(name, weight) void task_##name(const struct fault *task);
+DATABASE_TASK_TABLE(DECLARE)
+#undef DECLARE
 
 #endif

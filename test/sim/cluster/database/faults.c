@@ -38,6 +38,8 @@ void database_repair(void)
 {
     server.refuses_until_ms = 0;
     server.slow_until_ms = 0;
+    server.late_until_ms = 0;
+    statements_deliver_late();
     memset(server.mute_until_ms, 0, sizeof(server.mute_until_ms));
     memset(server.deaf_until_ms, 0, sizeof(server.deaf_until_ms));
 }
@@ -105,4 +107,12 @@ void db_slow(struct host *member, uint32_t ms)
     server.slow_percent = server.slow_ms > 1000 ? 15 : 70;
     server.slow_until_ms = world.now_ms + ms;
     server_excuse(ms + server.slow_ms);
+}
+
+/* As behind a pooler, which passes a statement on after its client has gone. */
+void db_late(struct host *member, uint32_t ms)
+{
+    (void)member;
+    server.late_until_ms = world.now_ms + ms;
+    server_excuse(ms + LATE_MAX_MS);
 }

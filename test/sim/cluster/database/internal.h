@@ -10,18 +10,20 @@
 #include <postgresql/libpq-fe.h>
 #include <pthread.h>
 
-enum { PREPARED_MAX = 96 };
+enum { PREPARED_MAX = 96, LATE_MAX_MS = 15000 };
 
 /* The server as the members find it. Each time is the end of a fault. */
 extern struct simulated_server {
     struct rng rng;
+    uint32_t system; /* its identifier */
     uint32_t timeline;
     uint64_t refuses_until_ms; /* new connections */
     uint64_t slow_until_ms;    /* `slow_percent` of the commits are late ... */
     uint32_t slow_percent;
-    uint32_t slow_ms;                     /* ... by at most this */
-    uint64_t mute_until_ms[MEMBER_HOSTS]; /* nothing reaches the server */
-    uint64_t deaf_until_ms[MEMBER_HOSTS]; /* nothing reaches the member */
+    uint32_t slow_ms;       /* ... by at most this */
+    uint64_t late_until_ms; /* some statements outlive their connections */
+    uint64_t mute_until_ms[HOSTS]; /* nothing reaches the server */
+    uint64_t deaf_until_ms[HOSTS]; /* nothing reaches the member */
 } server;
 
 static inline uint32_t server_draw(uint32_t bound)
@@ -36,6 +38,7 @@ struct backend {
     PGconn *conn;
     bool is_taken;
     uint64_t told_ms;
+    uint32_t told_system;
     uint32_t told_timeline;
     char *prepared[PREPARED_MAX]; /* the texts, as the members send them */
 };
@@ -51,6 +54,8 @@ struct backend *backend_take(void);
  * free one. Returns whether the first cell is true. */
 bool backend_run(const struct backend *backend, const char *format, ...)
     PRINTF_LIKE(2, 3);
+/* The same on a free one, with binary rows that the caller clears. */
+PGresult *backend_query(const char *format, ...) PRINTF_LIKE(1, 2);
 /* Begins a member's statement. Returns NULL, or the error of its text. */
 PGresult *backend_send(struct backend *backend, const char *sql,
                        const struct parameters *parameters);
@@ -101,8 +106,44 @@ bool statement_is_answered(const struct statement *statement);
 PGresult *statement_take_result(struct statement *statement); /* frees it */
 void statement_abandon(struct statement *statement);
 void statements_step(void);
+bool statements_hold_locks(void);
+void statements_deliver_late(void); /* those of `late_until_ms`, now */
 /* The server stops. A commit that was under way may be kept. */
 void statements_end_all(void);
+
+/* --- tables.c ------------------------------------------------------------- */
+
+/* Copies the tables of one schema to another. */
+void tables_copy(const char *from, const char *to);
+
+/* --- stranger.c: the only member of another cluster ----------------------- */
+
+/* Starts it on an empty disk, with this name in the database. */
+void stranger_start(const char *cluster);
+void stranger_step(void);
+void stranger_stop(void);
+/* Repeats a call until its answer is clear, or for `patience_ms`. */
+const struct caller *stranger_ask(const char *function, const char *arguments,
+                                  uint64_t patience_ms);
+
+/* --- recoveries.c --------------------------------------------------------- */
+
+enum restored_as {
+    RESTORED_IN_PLACE, /* a snapshot of the disk */
+    RESTORED_BY_WAL,   /* to a point in time, which begins the next timeline */
+    RESTORED_ELSEWHERE /* a dump, in a server with another system identifier */
+};
+
+/* Waits a little for a leader that has all states in a database in good order.
+ * Returns its part of the log, or NULL. */
+const struct database *recoveries_await_order(void);
+/* Returns whether these tables hold a new cluster, whatever is deleted. */
+bool recoveries_have_lasting_states(const char *schema, uint64_t key);
+void recoveries_take_copy(void);
+void recoveries_put_back(uint64_t key, enum restored_as how, uint32_t down_ms);
+/* Does what the manual asks, until the cluster has taken stock in a later
+ * generation than that of `before`. */
+void recoveries_accept(const struct fault *task, const struct database *before);
 
 /* --- standby.c, faults.c -------------------------------------------------- */
 
@@ -110,6 +151,9 @@ void standby_switch_over(uint32_t down_ms);
 /* The standby stops following now, and is promoted after `lag_ms`. */
 void standby_fail_over(uint32_t lag_ms, uint32_t down_ms, uint32_t for_ms);
 void standby_step(void);
+/* While the operator deals with a loss, no other one is added. */
+void standby_suspend(void);
+void standby_resume(void);
 
 void server_stop(uint32_t down_ms);
 /* Tells the oracle that the database has a fault for so long. */

@@ -13,7 +13,7 @@
 
 enum { BACKENDS_MAX = 48, SQL_SIZE = 1024, BINARY = 1 };
 
-struct simulated_server server = {.timeline = 1};
+struct simulated_server server = {.system = 4711, .timeline = 1};
 
 static struct backend control; /* outside the run's database */
 static struct backend backends[BACKENDS_MAX];
@@ -84,13 +84,31 @@ bool backend_run(const struct backend *backend, const char *format, ...)
     return run((backend != NULL ? backend : find_free())->conn, sql);
 }
 
+PGresult *backend_query(const char *format, ...)
+{
+    char sql[SQL_SIZE];
+    PGresult *result;
+    va_list args;
+
+    va_start(args, format);
+    ensure(vsnprintf(sql, sizeof(sql), format, args) < SQL_SIZE);
+    va_end(args);
+    result =
+        PQexecParams(find_free()->conn, sql, 0, NULL, NULL, NULL, NULL, BINARY);
+    ensure(PQresultStatus(result) == PGRES_TUPLES_OK);
+    return result;
+}
+
 struct backend *backend_take(void)
 {
     struct backend *backend = find_free();
 
-    if (backend->told_timeline != server.timeline) {
+    if (backend->told_system != server.system ||
+        backend->told_timeline != server.timeline) {
+        backend->told_system = server.system;
         backend->told_timeline = server.timeline;
-        (void)backend_run(backend, "SET sim.wal = '%08X'", server.timeline);
+        (void)backend_run(backend, "SET sim.system = %u; SET sim.wal = '%08X'",
+                          server.system, server.timeline);
     }
     backend->is_taken = true;
     return backend;
@@ -227,6 +245,7 @@ void database_step(void)
     if (world.shape.postgres != 0) {
         standby_step();
         statements_step();
+        stranger_step();
     }
 }
 
@@ -241,26 +260,4 @@ void database_end(void)
         PQfinish(backends[i].conn);
     }
     PQfinish(control.conn);
-}
-
-void database_read(uint64_t key, const char *id, struct buf *value)
-{
-    char sql[SQL_SIZE];
-    PGresult *result;
-
-    (void)snprintf(
-        sql, sizeof(sql),
-        "SELECT value || coalesce((SELECT string_agg(patch, ''::bytea"
-        " ORDER BY number) FROM quorate.patches p WHERE p.key = s.key"
-        " AND p.id = s.id), '') FROM quorate.states s"
-        " WHERE key = (%" PRId64 ") AND id = '%s' AND birth <> 0",
-        (int64_t)key, id);
-    result =
-        PQexecParams(find_free()->conn, sql, 0, NULL, NULL, NULL, NULL, BINARY);
-    ensure(PQresultStatus(result) == PGRES_TUPLES_OK);
-    if (PQntuples(result) > 0) {
-        buf_put(value, PQgetvalue(result, 0, 0),
-                (size_t)PQgetlength(result, 0, 0));
-    }
-    PQclear(result);
 }

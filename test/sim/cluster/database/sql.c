@@ -17,7 +17,8 @@ static struct rewrite {
     bool has_matched;
 } rewrites[] = {
     {.from = "now()", .to = "public.sim_now()"},
-    {.from = "(pg_control_system()).system_identifier", .to = "4711::bigint"},
+    {.from = "(pg_control_system()).system_identifier",
+     .to = "current_setting('sim.system')::bigint"},
     {.from = "pg_walfile_name(pg_current_wal_lsn())",
      .to = "current_setting('sim.wal')"},
     {.from = "'synchronous_standby_names'", .to = "'sim.standby'"},

@@ -8,13 +8,14 @@
  * docs/operations/postgres-recovery.md says. That is too late if the cluster
  * has continued on the standby, which it may do only if it has lost nothing. So
  * no acknowledged write may ever be missing. */
+#include "base/ensure.h"
 #include "node/postgres/postgres.h"
 #include "sim/cluster/database/internal.h"
 
 #include <inttypes.h>
 
 static struct {
-    enum { FOLLOWING, LAGGING, PROMOTED } phase;
+    enum { FOLLOWING, LAGGING, PROMOTED, SUSPENDED } phase;
     uint64_t due_ms; /* the end of that phase */
     uint32_t down_ms;
     uint32_t promoted_ms;
@@ -25,10 +26,15 @@ static struct {
 /* The binding under which a member was last ready, on the present server. */
 static struct database served;
 
+static bool is_present(const struct database_server *known)
+{
+    return known->system == server.system && known->timeline == server.timeline;
+}
+
 void database_watch(const struct node *node)
 {
     if (world.shape.postgres != 0 && postgres_is_available(node) &&
-        node->machine.database.server.timeline == server.timeline) {
+        is_present(&node->machine.database.server)) {
         served = node->machine.database;
     }
 }
@@ -43,22 +49,6 @@ bool database_lacks_commits(void)
     return standby.phase != FOLLOWING;
 }
 
-/* Triggers are off, as on a standby. */
-static void copy_tables(const char *from, const char *to)
-{
-    (void)backend_run(
-        NULL,
-        "DO $$ DECLARE t text; f text := '%s'; o text := '%s'; BEGIN"
-        " SET LOCAL session_replication_role = replica;"
-        " FOR t IN SELECT tablename FROM pg_tables WHERE schemaname = f LOOP"
-        "  EXECUTE format('CREATE SCHEMA IF NOT EXISTS %%2$s;"
-        "   CREATE TABLE IF NOT EXISTS %%2$s.%%3$s (LIKE %%1$s.%%3$s);"
-        "   DELETE FROM %%2$s.%%3$s;"
-        "   INSERT INTO %%2$s.%%3$s TABLE %%1$s.%%3$s', f, o, t);"
-        " END LOOP; END $$",
-        from, to);
-}
-
 /* Only a commit that has waited for a synchronous standby proves that it has
  * the earlier ones too. A generation must have that proof before it serves. */
 static bool is_trusted(void)
@@ -66,7 +56,7 @@ static bool is_trusted(void)
     if (world.shape.db_standby != STANDBY_SYNCHRONOUS) {
         return world.shape.db_standby == STANDBY_OF_SERVICE;
     }
-    return served.server.timeline == server.timeline &&
+    return is_present(&served.server) &&
            backend_run(NULL,
                        "SELECT EXISTS (SELECT FROM quorate.clusters WHERE"
                        " owner = (%" PRId64 ") AND generation = %" PRIu64 ")",
@@ -83,7 +73,7 @@ void standby_switch_over(uint32_t down_ms)
 void standby_fail_over(uint32_t lag_ms, uint32_t down_ms, uint32_t for_ms)
 {
     if (standby.phase == FOLLOWING && served.key != 0) {
-        copy_tables("quorate", "standby");
+        tables_copy("quorate", "standby");
         standby.phase = LAGGING;
         standby.due_ms = world.now_ms + 1 + lag_ms;
         standby.down_ms = down_ms;
@@ -97,8 +87,8 @@ static void promote(void)
     tally(TALLY_OF_LAGGING_STANDBYS);
     standby_switch_over(standby.down_ms);
     server_excuse(standby.promoted_ms);
-    copy_tables("quorate", "whole");
-    copy_tables("standby", "quorate");
+    tables_copy("quorate", "whole");
+    tables_copy("standby", "quorate");
     standby.phase = PROMOTED;
     standby.due_ms = world.now_ms + standby.promoted_ms;
     standby.timeline = server.timeline;
@@ -115,7 +105,7 @@ static void bring_back(void)
         tally(TALLY_OF_USED_STANDBYS);
     } else {
         trace("database: the lost commits are back");
-        copy_tables("whole", "quorate");
+        tables_copy("whole", "quorate");
         server.timeline++;
     }
     standby.phase = FOLLOWING;
@@ -123,7 +113,20 @@ static void bring_back(void)
 
 void standby_step(void)
 {
-    if (standby.phase != FOLLOWING && world.now_ms >= standby.due_ms) {
+    if ((standby.phase == LAGGING || standby.phase == PROMOTED) &&
+        world.now_ms >= standby.due_ms) {
         (standby.phase == LAGGING ? promote : bring_back)();
     }
+}
+
+void standby_suspend(void)
+{
+    ensure(standby.phase == FOLLOWING);
+    standby.phase = SUSPENDED;
+}
+
+void standby_resume(void)
+{
+    ensure(standby.phase == SUSPENDED);
+    standby.phase = FOLLOWING;
 }

@@ -15,6 +15,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+enum { LATE_PERCENT = 30 };
+
 struct statement {
     struct list link;
     struct host *host;
@@ -23,6 +25,7 @@ struct statement {
     uint64_t due_ms;    /* the end of that stage */
     uint32_t open_ms;   /* 0: it commits at once */
     bool awaits_client; /* while it is open, so that unblock() ends it */
+    bool is_late;       /* it is sent, and its connection has ended */
     uint64_t queued_at; /* by `release_count` */
     struct backend *backend;
     PGresult *result;
@@ -234,6 +237,15 @@ void statement_send(struct connection *connection, const char *sql, int count,
     }
     connection->statement = statement;
     list_append(&statements, &statement->link);
+    if (world.now_ms < server.late_until_ms && sql_writes(sql) &&
+        !host_is_stranger(statement->host) && server_draw(100) < LATE_PERCENT) {
+        trace("database: %s of %s is late", sql_name(sql),
+              statement->host->name);
+        tally(TALLY_OF_LATE_STATEMENTS);
+        statement->is_late = true;
+        statement->due_ms += server_draw(LATE_MAX_MS);
+        connection_break(connection, after_latency());
+    }
 }
 
 void statement_abandon(struct statement *statement)
@@ -293,6 +305,22 @@ void statements_step(void)
             free_statement(statement);
         } else if (statement_is_answered(statement)) {
             connection_wake(statement->connection);
+        }
+    }
+}
+
+bool statements_hold_locks(void)
+{
+    return open_count > 0;
+}
+
+void statements_deliver_late(void)
+{
+    LIST_FOREACH (link, &statements) {
+        struct statement *each = statement_of(link);
+
+        if (each->is_late && each->stage == SENT) {
+            each->due_ms = world.now_ms;
         }
     }
 }

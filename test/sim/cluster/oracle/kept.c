@@ -14,6 +14,7 @@ static struct {
     uint64_t acknowledged; /* 0: the key is missing */
     uint64_t earlier;      /* the last one before the last takeover */
     uint64_t in_doubt;     /* a bit for each value that may still take effect */
+    uint64_t since_copy;   /* the same for each that a copy may have */
     uint64_t successions;  /* at the last acknowledgement */
     bool is_judged;        /* the last read */
 } setting;
@@ -42,6 +43,7 @@ void kept_send_change(struct caller *caller)
         setting.earlier != 0 && chance(60) ? find_superseded() : NULL;
     setting.sent =
         caller->member != NULL ? setting.earlier : draw_between(1, VALUES);
+    setting.since_copy |= UINT64_C(1) << setting.sent;
     caller_ask(caller, PATIENCE_MS, "config_sync:set", "[#{n => %" PRIu64 "}]",
                setting.sent);
 }
@@ -95,4 +97,15 @@ bool kept_take_read(const struct caller *caller)
         tally(TALLY_OF_KEPT_SETTINGS);
     }
     return true;
+}
+
+void kept_note_copy(void)
+{
+    setting.since_copy =
+        UINT64_C(1) << setting.acknowledged | UINT64_C(1) << setting.sent;
+}
+
+void kept_go_back(void)
+{
+    setting.in_doubt |= setting.since_copy;
 }
