@@ -12,7 +12,8 @@
  * that adopts the rows before that only starts these sandboxes needlessly.
  *
  * An id outside the registry may be evicted. Its row is deleted only after the
- * stores of entries have shown that it is not. */
+ * stores of entries have shown that it is not. If they can't tell, a removal
+ * still deletes the row that the id had at that time. */
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
@@ -31,6 +32,8 @@ struct mark {
     struct list link;
     uint64_t number;
     uint64_t checked; /* an epoch at which it was not evicted; or 0 */
+    uint64_t removed; /* the last epoch of a sandbox with this id; or 0 */
+    bool is_unknown;  /* no store can tell whether it has had a successor */
     bool is_sent;     /* or being loaded */
     bool is_sleep;    /* it is unsent, and nothing else has changed */
     struct bytes id;  /* after this structure */
@@ -287,6 +290,7 @@ static void mark_sandbox(struct node *node, const struct command_event *event)
     } else if (event->type == EVENT_REMOVED) {
         /* The log has just removed it, which needs no further proof. */
         mark->checked = eviction_epoch(node);
+        mark->removed = mark->checked;
     }
 }
 
@@ -342,7 +346,8 @@ bool row_entries_may_write(const struct node *node)
            !mode_is_adopting_first(&node->machine);
 }
 
-/* After some errors the row stays as it is, until the next scan. */
+/* After some errors the row stays as it is, until the next scan. That of a
+ * removed sandbox can't wait: its deletion is about to be acknowledged. */
 static void was_loaded(struct node *node, void *arg, int rv,
                        const struct entry *entry)
 {
@@ -357,7 +362,10 @@ static void was_loaded(struct node *node, void *arg, int rv,
     if (rv == 0) {
         mark->checked = eviction_epoch(node);
     } else if (rv == ERR_STATE_LOST || rv == ERR_CORRUPT || rv == ERR_LIMIT) {
-        forget(entries, mark);
+        mark->is_unknown = true;
+        if (mark->removed == 0) {
+            forget(entries, mark);
+        }
     } else {
         entries->is_paused = true;
     }
@@ -380,7 +388,8 @@ static bool send_mark(struct node *node, struct mark *mark)
     ensure(!mark->is_sent);
     ensure(entries->sent < entries->count);
     make_urgent(entries, mark);
-    if (may_be_evicted(node, mark)) {
+    mark->is_unknown = mark->is_unknown && may_be_evicted(node, mark);
+    if (!mark->is_unknown && may_be_evicted(node, mark)) {
         mark->is_sent = eviction_load(node, mark->id, was_loaded, mark) == 0;
         entries->sent += mark->is_sent;
         return mark->is_sent;
@@ -397,7 +406,7 @@ static bool send_mark(struct node *node, struct mark *mark)
         pg_job_free(job);
         return false;
     }
-    job->logged = postgres_epoch(node);
+    job->logged = mark->is_unknown ? mark->removed : postgres_epoch(node);
     job->user = mark;
     mark->is_sent = true;
     entries->sent++;
@@ -459,7 +468,8 @@ void row_entries_done(struct node *node, const struct pg_job *job)
     if (job->rv == 0 && bytes_is(tables_name(job->id), "configuration")) {
         entries->config_epoch = job->logged;
     }
-    if (job->rv == 0) {
+    /* A removal below the horizon has found no row. */
+    if (job->rv == 0 || (mark->is_unknown && job->rv == ERR_STALE_EPOCH)) {
         forget(entries, mark);
     } else {
         entries->is_paused = true;
