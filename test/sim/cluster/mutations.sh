@@ -281,4 +281,28 @@ try superseded_member_confirms_a_setting 'lost setting' node/postgres/answers.c 
 pins="$from/empty_cluster_is_not_fenced.plan"
 try empty_cluster_is_not_fenced 'second key|incomplete voters' takeover/successor.c \
     'if (row->is_rival &&' 'if (false &&'
+
+# --- Losses in PostgreSQL ---
+
+pins="$from/removed_sandbox_keeps_its_row.plan"
+try removed_sandbox_keeps_its_row 'deleted state returns' node/postgres/adopt_rows.c \
+    '} else if (!is_adopted(node, listed)) {' '} else if (false) {'
+pins="$from/write_commits_after_a_claim.plan"
+try write_commits_after_a_claim "$lost|lost state|deleted state|$overlap" store/postgres/pg_schema.c \
+    '" IF writes THEN PERFORM pg_advisory_xact_lock_shared(b[2]); END IF;"' ''
+pins="$from/standby_lacks_an_adoption.plan"
+try standby_lacks_an_adoption 'lost write' node/postgres/watch.c \
+    $'lacks that adoption. */\n        switchover_see_loss(node);' '*/'
+pins="$from/late_item_hides_a_sandbox.plan"
+try late_item_hides_a_sandbox "$lost|lost state|deleted state" store/postgres/pg_evicted.c \
+    'SELECT quorate.put_items(' 'SELECT quorate.put_evicted('
+pins="$from/deleted_row_leaves_patches.plan"
+try deleted_row_leaves_patches 'error of SQL|unsettled' store/postgres/pg_batch.c \
+    'has_patches = may_have_patches(slot);' \
+    'has_patches = slot->row.record.piece_count > 0 || slot->row.is_damaged;'
+pins="$from/held_cluster_claims_absence.plan"
+try held_cluster_claims_absence 'lost write' node/calls/absence.c 'parts_await_states(node)' false
+pins="$from/lost_bucket_keeps_a_removed_row.plan"
+try lost_bucket_keeps_a_removed_row 'deleted state returns' node/postgres/row_entries.c \
+    'if (mark->removed == 0) {' 'if (true) {'
 exit "$failed"

@@ -123,6 +123,10 @@ static void give_up_overtaken(size_t id)
 {
     for (struct access *each = history_latest(id); each != NULL;
          each = each->earlier) {
+        if (each->number <= fates[id].revived_count &&
+            each->gone >= loss.copy_moment) {
+            each->gone = 0;
+        }
         if (each->outcome == ACCESS_DONE && losses_overtake(each)) {
             world.outcome->tallies[TALLY_OF_LOST_WRITES] +=
                 each->kind == ACCESS_WRITE;
