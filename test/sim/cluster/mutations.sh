@@ -305,4 +305,19 @@ try held_cluster_claims_absence 'lost write' node/calls/absence.c 'parts_await_s
 pins="$from/lost_bucket_keeps_a_removed_row.plan"
 try lost_bucket_keeps_a_removed_row 'deleted state returns' node/postgres/row_entries.c \
     'if (mark->removed == 0) {' 'if (true) {'
+
+# --- Copies and restores of the database ---
+
+pins="$from/copy_is_taken_over.plan"
+try copy_is_taken_over 'foreign takeover' takeover/origin.c \
+    'row->origin.address != me->address' false
+pins="$from/laptop_takes_over.plan"
+try laptop_takes_over 'foreign takeover' takeover/origin.c \
+    'row->origin.in_release && !me->in_release' false
+pins="$from/restored_work_is_not_held.plan"
+try restored_work_is_not_held 'work repeats' node/postgres/work_hold.c \
+    'origin_needs_marker(&probe->subject, &me)' false
+pins="$from/deployment_holds_work.plan"
+try deployment_holds_work 'needless hold' store/postgres/pg_origins.c \
+    'SET written = xmin::text' "SET written = ''"
 exit "$failed"

@@ -9,9 +9,10 @@
  *   standby.c      promotions of a standby, which may lack commits
  *   tables.c       the simulator's own reads and copies of the tables
  *   faults.c       outages, stalls, slow commits and late statements
- *   recoveries.c   restores, deleted rows and adoptions, as the operator's
- * tasks stranger.c     a member of another cluster sharing.c      what the
- * operator lets that member do */
+ *   recoveries.c   the operator's restores, deletions of rows, and adoptions
+ *   stranger.c     a member of another cluster
+ *   sharing.c      that member beside the cluster, in the same database
+ *   copies.c       that member on a copy, or at another address */
 #ifndef QUORATE_TEST_SIM_CLUSTER_DATABASE_DATABASE_H
 #define QUORATE_TEST_SIM_CLUSTER_DATABASE_DATABASE_H
 
@@ -31,6 +32,14 @@ struct row_head {
 
 /* Appends the committed value of a state's row, with its patches. */
 struct row_head database_read(uint64_t key, const char *id, struct buf *value);
+
+/* Unix times: of the last hold of work, or 0, and of the last heartbeat. */
+struct stored_hold {
+    uint64_t cutoff_ms;
+    uint64_t seen_ms;
+};
+
+struct stored_hold database_read_hold(uint64_t key);
 
 void database_watch(const struct node *node); /* after each turn */
 /* Returns whether a standby was promoted that the members may refuse until the

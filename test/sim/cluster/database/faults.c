@@ -39,6 +39,7 @@ void database_repair(void)
     server.refuses_until_ms = 0;
     server.slow_until_ms = 0;
     server.late_until_ms = 0;
+    server.lingers_until_ms = 0;
     statements_deliver_late();
     memset(server.mute_until_ms, 0, sizeof(server.mute_until_ms));
     memset(server.deaf_until_ms, 0, sizeof(server.deaf_until_ms));
@@ -46,10 +47,14 @@ void database_repair(void)
 
 /* --- The rows of DATABASE_FAULT_TABLE ------------------------------------- */
 
+/* A clean restart, or a crash. */
 void db_outage(struct host *member, uint32_t ms)
 {
     (void)member;
     server_stop(faults_prolong(ms));
+    if (faults_choose(2) == 0) {
+        tables_empty_unlogged();
+    }
 }
 
 void db_switchover(struct host *member, uint32_t ms)
@@ -109,10 +114,20 @@ void db_slow(struct host *member, uint32_t ms)
     server_excuse(ms + server.slow_ms);
 }
 
+/* Of all late commits, only a deletion harms a cluster that has adopted its
+ * row. This one outlasts the wait of most successors. */
+void db_slow_deletion(struct host *member, uint32_t ms)
+{
+    (void)member;
+    server.lingers_until_ms = world.now_ms + ms;
+    server_excuse(ms + 2 * LINGER_MS);
+}
+
 /* As behind a pooler, which passes a statement on after its client has gone. */
 void db_late(struct host *member, uint32_t ms)
 {
     (void)member;
     server.late_until_ms = world.now_ms + ms;
+    server.are_items_late = faults_choose(4) == 3;
     server_excuse(ms + LATE_MAX_MS);
 }

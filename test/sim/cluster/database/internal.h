@@ -10,7 +10,9 @@
 #include <postgresql/libpq-fe.h>
 #include <pthread.h>
 
-enum { PREPARED_MAX = 96, LATE_MAX_MS = 15000 };
+#define DATABASE_URL "postgres://q@db/q"
+
+enum { PREPARED_MAX = 96, LATE_MAX_MS = 15000, LINGER_MS = 6000 };
 
 /* The server as the members find it. Each time is the end of a fault. */
 extern struct simulated_server {
@@ -20,8 +22,10 @@ extern struct simulated_server {
     uint64_t refuses_until_ms; /* new connections */
     uint64_t slow_until_ms;    /* `slow_percent` of the commits are late ... */
     uint32_t slow_percent;
-    uint32_t slow_ms;       /* ... by at most this */
-    uint64_t late_until_ms; /* some statements outlive their connections */
+    uint32_t slow_ms;          /* ... by at most this */
+    uint64_t late_until_ms;    /* some statements outlive their connections */
+    bool are_items_late;       /* those are the writes to `evicted` */
+    uint64_t lingers_until_ms; /* a deletion commits after some seconds */
     uint64_t mute_until_ms[HOSTS]; /* nothing reaches the server */
     uint64_t deaf_until_ms[HOSTS]; /* nothing reaches the member */
 } server;
@@ -37,6 +41,7 @@ static inline uint32_t server_draw(uint32_t bound)
 struct backend {
     PGconn *conn;
     bool is_taken;
+    bool is_of_clone;
     uint64_t told_ms;
     uint32_t told_system;
     uint32_t told_timeline;
@@ -49,7 +54,12 @@ struct parameters {
     int sizes[PG_PARAMETERS_MAX];
 };
 
-struct backend *backend_take(void);
+/* While no statement has a backend: makes a copy of the whole database, which
+ * the stranger then reaches in the place of the original; and drops it. */
+void server_clone_database(void);
+void server_drop_clone(void);
+
+struct backend *backend_take(const struct host *host);
 /* Runs SQL of the simulator, which must succeed. Without a backend it takes a
  * free one. Returns whether the first cell is true. */
 bool backend_run(const struct backend *backend, const char *format, ...)
@@ -70,6 +80,8 @@ PGresult *backend_result(const struct backend *backend);
 char *sql_rewrite(const char *sql);
 void sql_require_all_rewrites(void);
 bool sql_writes(const char *sql);
+bool sql_writes_items(const char *sql);
+bool sql_deletes_row(const char *sql, const struct parameters *parameters);
 bool sql_reads_clock(const char *sql);
 bool sql_is_unblock(const char *sql);
 uint32_t sql_lock_timeout_ms(const char *sql);
@@ -107,6 +119,7 @@ PGresult *statement_take_result(struct statement *statement); /* frees it */
 void statement_abandon(struct statement *statement);
 void statements_step(void);
 bool statements_hold_locks(void);
+void statements_forget_of(const struct host *host); /* which have no backend */
 void statements_deliver_late(void); /* those of `late_until_ms`, now */
 /* The server stops. A commit that was under way may be kept. */
 void statements_end_all(void);
@@ -115,16 +128,29 @@ void statements_end_all(void);
 
 /* Copies the tables of one schema to another. */
 void tables_copy(const char *from, const char *to);
+void tables_empty_unlogged(void); /* as a crash does, or a promotion */
 
 /* --- stranger.c: the only member of another cluster ----------------------- */
 
-/* Starts it on an empty disk, with this name in the database. */
-void stranger_start(const char *cluster);
+struct stranger {
+    const char *cluster; /* its name in the database */
+    const char *url;     /* NULL: DATABASE_URL */
+    bool takes_over;     /* by `adopt_after`, or as the members would */
+    bool in_release;
+};
+
+void stranger_start(const struct stranger *setup); /* on an empty disk */
 void stranger_step(void);
 void stranger_stop(void);
 /* Repeats a call until its answer is clear, or for `patience_ms`. */
 const struct caller *stranger_ask(const char *function, const char *arguments,
                                   uint64_t patience_ms);
+
+/* --- sharing.c ------------------------------------------------------------ */
+
+/* The stranger is held. It starts empty, and uses an id that the cluster has.
+ */
+void sharing_start_empty(const struct fault *task);
 
 /* --- recoveries.c --------------------------------------------------------- */
 

@@ -223,6 +223,9 @@ void recoveries_accept(const struct fault *task, const struct database *before)
         led_ms = leader != NULL ? world.now_ms : led_ms;
         if (leader != NULL &&
             postgres_status(leader->node) == POSTGRES_SUSPECT) {
+            if (postgres_count(leader->node) > 0) {
+                holds_require(&leader->node->machine.database);
+            }
             world_pass(task->ms);
             (void)operator_ask(NULL, "store_manager:accept",
                                "[#{dry_run => true}]");
@@ -263,6 +266,16 @@ static const struct database *let_copy_age(const struct fault *task,
     return log != NULL && log->key == key ? log : NULL;
 }
 
+/* A service's database may lose the marker whenever its cluster has stopped. */
+static bool looks_suspended(uint64_t key)
+{
+    return world.shape.db_standby == STANDBY_OF_SERVICE &&
+           backend_run(NULL,
+                       "SELECT stopped FROM quorate.origins"
+                       " WHERE key = (%" PRId64 ")",
+                       (int64_t)key);
+}
+
 /* "Restoring the database". */
 static void restore_without_members(const struct fault *task,
                                     struct database log, bool is_by_hand)
@@ -276,6 +289,9 @@ static void restore_without_members(const struct fault *task,
     lose_all_members();
     recoveries_put_back(log.key, how, task->ms);
     is_by_hand |= is_visible(how) || !world_has_failover();
+    if (is_by_hand || !looks_suspended(log.key)) {
+        holds_require(&log);
+    }
     if (is_by_hand) {
         losses_accept();
     }

@@ -18,6 +18,8 @@ struct simulated_server server = {.system = 4711, .timeline = 1};
 static struct backend control; /* outside the run's database */
 static struct backend backends[BACKENDS_MAX];
 static char database[NAME_SIZE];
+static char clone_name[NAME_SIZE];
+static bool has_clone;
 
 /* --- Backends ------------------------------------------------------------- */
 
@@ -50,17 +52,19 @@ static bool run(PGconn *conn, const char *sql)
     return is_true;
 }
 
-static struct backend *find_free(void)
+static struct backend *find_free(bool is_of_clone)
 {
     struct backend *backend = backends;
     char sql[SQL_SIZE];
 
-    while (backend->is_taken) {
+    while (backend->is_taken ||
+           (backend->conn != NULL && backend->is_of_clone != is_of_clone)) {
         backend++;
         ensure(backend < backends + BACKENDS_MAX);
     }
     if (backend->conn == NULL) {
-        backend->conn = connect_to(database);
+        backend->conn = connect_to(is_of_clone ? clone_name : database);
+        backend->is_of_clone = is_of_clone;
         (void)snprintf(sql, sizeof(sql),
                        "SET client_min_messages = warning; SET jit = off;"
                        "SET plan_cache_mode = force_generic_plan;"
@@ -81,7 +85,7 @@ bool backend_run(const struct backend *backend, const char *format, ...)
     va_start(args, format);
     ensure(vsnprintf(sql, sizeof(sql), format, args) < SQL_SIZE);
     va_end(args);
-    return run((backend != NULL ? backend : find_free())->conn, sql);
+    return run((backend != NULL ? backend : find_free(false))->conn, sql);
 }
 
 PGresult *backend_query(const char *format, ...)
@@ -93,15 +97,15 @@ PGresult *backend_query(const char *format, ...)
     va_start(args, format);
     ensure(vsnprintf(sql, sizeof(sql), format, args) < SQL_SIZE);
     va_end(args);
-    result =
-        PQexecParams(find_free()->conn, sql, 0, NULL, NULL, NULL, NULL, BINARY);
+    result = PQexecParams(find_free(false)->conn, sql, 0, NULL, NULL, NULL,
+                          NULL, BINARY);
     ensure(PQresultStatus(result) == PGRES_TUPLES_OK);
     return result;
 }
 
-struct backend *backend_take(void)
+struct backend *backend_take(const struct host *host)
 {
-    struct backend *backend = find_free();
+    struct backend *backend = find_free(has_clone && host_is_stranger(host));
 
     if (backend->told_system != server.system ||
         backend->told_timeline != server.timeline) {
@@ -229,6 +233,7 @@ void database_begin(void)
         number++;
     }
     (void)snprintf(database, sizeof(database), "sim%u", number);
+    (void)snprintf(clone_name, sizeof(clone_name), "clone%u", number);
     (void)backend_run(&control, "SET client_min_messages = warning");
     (void)backend_run(&control, "DROP DATABASE IF EXISTS %s WITH (FORCE)",
                       database);
@@ -237,7 +242,43 @@ void database_begin(void)
     (void)backend_run(NULL, "CREATE FUNCTION public.sim_now()"
                             " RETURNS timestamptz STABLE RETURN to_timestamp("
                             "current_setting('sim.now')::bigint / 1000.0)");
-    ensure(sys_create_file("url", bytes_of_string("postgres://q@db/q\n")) == 0);
+    ensure(sys_create_file("url", bytes_of_string(DATABASE_URL "\n")) == 0);
+}
+
+static void close_backends(bool only_of_clone)
+{
+    for (struct backend *each = backends; each < backends + BACKENDS_MAX;
+         each++) {
+        if (each->is_of_clone || !only_of_clone) {
+            ensure(!each->is_taken);
+            PQfinish(each->conn);
+            for (size_t i = 0; i < PREPARED_MAX; i++) {
+                free(each->prepared[i]);
+            }
+            *each = (struct backend){.conn = NULL};
+        }
+    }
+}
+
+/* A template must have no sessions. */
+void server_clone_database(void)
+{
+    close_backends(false);
+    (void)backend_run(&control, "DROP DATABASE IF EXISTS %s WITH (FORCE)",
+                      clone_name);
+    (void)backend_run(&control,
+                      "CREATE DATABASE %s TEMPLATE %s STRATEGY file_copy",
+                      clone_name, database);
+    has_clone = true;
+}
+
+/* Nothing of the stranger may still be on its way, or it would reach the
+ * original. */
+void server_drop_clone(void)
+{
+    statements_forget_of(&world.hosts[STRANGER]);
+    close_backends(true);
+    has_clone = false;
 }
 
 void database_step(void)
@@ -256,8 +297,6 @@ void database_end(void)
     }
     sql_require_all_rewrites();
     statements_end_all();
-    for (size_t i = 0; i < BACKENDS_MAX; i++) {
-        PQfinish(backends[i].conn);
-    }
+    close_backends(false);
     PQfinish(control.conn);
 }

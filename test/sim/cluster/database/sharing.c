@@ -58,13 +58,25 @@ static void use_own_states(const struct fault *task)
     }
 }
 
+void sharing_start_empty(const struct fault *task)
+{
+    if (write_state("new", task->ms) ||
+        caller_got(read_state(id_name(0), 0), "{error,not_found}")) {
+        world_fail("second key", "a held cluster answers as an empty one");
+    }
+    if (caller_got(stranger_ask("store_manager:start_empty", "[]", PATIENCE_MS),
+                   "ok")) {
+        use_own_states(task);
+    }
+}
+
 static void run_neighbour(const struct fault *task)
 {
     static unsigned count;
     char name[NAME_SIZE];
 
     (void)snprintf(name, sizeof(name), "other%u", ++count);
-    stranger_start(name);
+    stranger_start(&(struct stranger){.cluster = name});
     use_own_states(task);
     stranger_stop();
     tally(TALLY_OF_NEIGHBOURS);
@@ -95,15 +107,8 @@ static void run_namesake(const struct fault *task)
     if (world.is_spared) {
         faults_repair(NULL);
     }
-    stranger_start("default");
-    if (write_state("new", task->ms) ||
-        caller_got(read_state(id_name(0), 0), "{error,not_found}")) {
-        world_fail("second key", "a held cluster answers as an empty one");
-    }
-    if (caller_got(stranger_ask("store_manager:start_empty", "[]", PATIENCE_MS),
-                   "ok")) {
-        use_own_states(task);
-    }
+    stranger_start(&(struct stranger){.cluster = "default"});
+    sharing_start_empty(task);
     key = stranger_node()->machine.database.key;
     stranger_stop();
     while (statements_hold_locks()) {
@@ -150,7 +155,7 @@ static void adopt_by_force(uint64_t key)
 
     (void)snprintf(text, sizeof(text),
                    "[#{cluster => \"%016" PRIx64 "\", force => true}]", key);
-    stranger_start("default");
+    stranger_start(&(struct stranger){.cluster = "default"});
     while (stranger_node()->machine.database.key != key) {
         operator_pause("a forced adoption");
         recoveries_take_copy();

@@ -108,6 +108,29 @@ bool sql_writes(const char *sql)
            begins_with(sql, "INSERT") || begins_with(sql, "UPDATE");
 }
 
+bool sql_writes_items(const char *sql)
+{
+    return strstr(sql, "quorate.raise_beat(") != NULL;
+}
+
+/* A tombstone has the birth 0. An array has a head, and each number a size. */
+bool sql_deletes_row(const char *sql, const struct parameters *parameters)
+{
+    enum { BIRTHS = 4, HEAD_SIZE = 20, SIZE_SIZE = 4, NUMBER_SIZE = 8 };
+    static const char zero[NUMBER_SIZE];
+
+    if (!begins_with(sql, "SELECT quorate.write")) {
+        return false;
+    }
+    for (int at = HEAD_SIZE + SIZE_SIZE; at < parameters->sizes[BIRTHS];
+         at += SIZE_SIZE + NUMBER_SIZE) {
+        if (memcmp(parameters->values[BIRTHS] + at, zero, NUMBER_SIZE) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Telling the time costs a round trip, which the most frequent ones save. */
 bool sql_reads_clock(const char *sql)
 {

@@ -66,6 +66,7 @@ static bool is_trusted(void)
 void standby_switch_over(uint32_t down_ms)
 {
     server_stop(down_ms);
+    tables_empty_unlogged();
     standby.may_be_suspect |= !is_trusted();
     server.timeline++;
 }

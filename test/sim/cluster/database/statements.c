@@ -117,7 +117,7 @@ static void wait_for_lock(struct statement *statement)
 
 static void begin(struct statement *statement)
 {
-    struct backend *backend = backend_take();
+    struct backend *backend = backend_take(statement->host);
     PGresult *error;
 
     PQclear(statement->result);
@@ -177,6 +177,9 @@ static void arrive(struct statement *statement)
     tally(TALLY_OF_STATEMENTS);
     if (sql_is_unblock(statement->sql)) {
         unblock();
+    } else if (world.now_ms < server.lingers_until_ms &&
+               sql_deletes_row(statement->sql, &statement->parameters)) {
+        statement->open_ms = LINGER_MS + server_draw(LINGER_MS);
     } else if (world.now_ms < server.slow_until_ms &&
                sql_writes(statement->sql) &&
                server_draw(100) < server.slow_percent) {
@@ -216,6 +219,17 @@ static void step(struct statement *statement)
 
 /* --- At the member -------------------------------------------------------- */
 
+static bool is_late(const struct statement *statement)
+{
+    if (world.now_ms >= server.late_until_ms || !sql_writes(statement->sql) ||
+        host_is_stranger(statement->host)) {
+        return false;
+    }
+    return server.are_items_late ? sql_writes_items(statement->sql) &&
+                                       server_draw(100) < 2 * LATE_PERCENT
+                                 : server_draw(100) < LATE_PERCENT;
+}
+
 void statement_send(struct connection *connection, const char *sql, int count,
                     const char *const *values, const int *sizes)
 {
@@ -237,8 +251,7 @@ void statement_send(struct connection *connection, const char *sql, int count,
     }
     connection->statement = statement;
     list_append(&statements, &statement->link);
-    if (world.now_ms < server.late_until_ms && sql_writes(sql) &&
-        !host_is_stranger(statement->host) && server_draw(100) < LATE_PERCENT) {
+    if (is_late(statement)) {
         trace("database: %s of %s is late", sql_name(sql),
               statement->host->name);
         tally(TALLY_OF_LATE_STATEMENTS);
@@ -312,6 +325,21 @@ void statements_step(void)
 bool statements_hold_locks(void)
 {
     return open_count > 0;
+}
+
+void statements_forget_of(const struct host *host)
+{
+    struct list *link = statements.next;
+
+    while (link != &statements) {
+        struct statement *statement = statement_of(link);
+
+        link = link->next;
+        if (statement->host == host) {
+            ensure(statement->backend == NULL);
+            free_statement(statement);
+        }
+    }
 }
 
 void statements_deliver_late(void)

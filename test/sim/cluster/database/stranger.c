@@ -2,11 +2,13 @@
  * The only member of another cluster, which uses the same database. It has no
  * workers and no faults of its own, and only the operator calls it. */
 #include "base/ensure.h"
+#include "io/sys.h"
 #include "node/internal.h"
 #include "sim/cluster/database/internal.h"
 #include "sim/cluster/system/system.h"
 
 static struct host *const stranger = &world.hosts[STRANGER];
+static bool in_release;
 
 static void set(const char *name, const char *value)
 {
@@ -32,7 +34,10 @@ static void open_member(void)
     stranger->due_ms = 0;
     stranger->has_ended = false;
     buf_init(&error, SETTINGS_ERROR_SIZE_MAX);
+    /* Only an embedded member may have `postgres_failover`. */
+    stranger->settings.supervised = stranger->settings.postgres_failover;
     ensure(settings_check(&stranger->settings, &error) == 0);
+    stranger->settings.supervised = false;
     stranger->node = member_new(&stranger->settings);
     ensure(stranger->node != NULL);
     if (member_open(stranger->node, turn, &error) != 0) {
@@ -40,6 +45,7 @@ static void open_member(void)
                    (int)error.size, (const char *)error.data);
     }
     buf_close(&error);
+    stranger->node->in_release = in_release;
 }
 
 static void close_member(void)
@@ -52,13 +58,18 @@ static void close_member(void)
 
 /* The id of a cluster can follow from its founder's name, so each has its own.
  */
-void stranger_start(const char *cluster)
+void stranger_start(const struct stranger *setup)
 {
     static unsigned count;
+    const char *url = setup->url != NULL ? setup->url : DATABASE_URL;
+    char text[NAME_SIZE];
 
     (void)snprintf(stranger->name, NAME_SIZE, "s%u@sim", ++count);
-    trace("%s starts, with the name %s in the database", stranger->name,
-          cluster);
+    trace("%s starts as `%s`, at %s", stranger->name, setup->cluster, url);
+    world.current = &world.observer;
+    (void)snprintf(text, sizeof(text), "url%u", count);
+    ensure(sys_create_file(text, bytes_of_string(url)) == 0);
+    in_release = setup->in_release;
     settings_init(&stranger->settings);
     set("name", stranger->name);
     set("data_dir", stranger->name);
@@ -68,11 +79,16 @@ void stranger_start(const char *cluster)
     set("found", "true");
     set("state_map_size", "16MiB");
     set("ownership_journal_size", "0");
-    set("postgres_url_file", "url");
+    set("postgres_url_file", text);
     set("state_store", "postgres");
-    set("postgres_cluster", cluster);
+    set("postgres_cluster", setup->cluster);
     set("postgres_durability",
         world.shape.db_standby == STANDBY_OF_SERVICE ? "service" : "server");
+    if (setup->takes_over) {
+        (void)snprintf(text, sizeof(text), "%u", world.shape.adopt_after_ms);
+        set("adopt_after_ms", text);
+        set("postgres_failover", world_has_failover() ? "true" : "false");
+    }
     open_member();
 }
 

@@ -2,8 +2,10 @@
  * The simulator's own SQL on the members' tables. */
 #include "base/ensure.h"
 #include "sim/cluster/database/internal.h"
+#include "sim/cluster/oracle/oracle.h"
 
 #include <inttypes.h>
+#include <string.h>
 
 static uint64_t number_at(const PGresult *result, int column)
 {
@@ -33,6 +35,34 @@ struct row_head database_read(uint64_t key, const char *id, struct buf *value)
     return head;
 }
 
+struct stored_hold database_read_hold(uint64_t key)
+{
+    struct stored_hold hold = {.cutoff_ms = 0};
+    PGresult *result = backend_query(
+        "SELECT coalesce(cutoff_ms, 0),"
+        " (extract(epoch FROM seen) * 1000)::bigint FROM quorate.clusters"
+        " LEFT JOIN quorate.work_holds USING (key) WHERE key = (%" PRId64 ")",
+        (int64_t)key);
+
+    if (PQntuples(result) > 0) {
+        hold.cutoff_ms = number_at(result, 0);
+        hold.seen_ms = number_at(result, 1);
+    }
+    PQclear(result);
+    return hold;
+}
+
+void tables_empty_unlogged(void)
+{
+    (void)backend_run(NULL,
+                      "DO $$ DECLARE t regclass; BEGIN"
+                      " FOR t IN SELECT oid FROM pg_class"
+                      "  WHERE relpersistence = 'u' AND relkind = 'r' LOOP"
+                      "  EXECUTE format('DELETE FROM %%s', t);"
+                      " END LOOP; END $$");
+    holds_note_crash();
+}
+
 /* Triggers are off, as on a standby. The members may add columns at any time,
  * so a copy begins with new tables. Later columns get their defaults. */
 void tables_copy(const char *from, const char *to)
@@ -51,4 +81,7 @@ void tables_copy(const char *from, const char *to)
         "   INSERT INTO %%2$s.%%3$s TABLE %%1$s.%%3$s', f, o, t);"
         " END LOOP; END $$",
         from, to);
+    if (strcmp(to, "quorate") == 0) {
+        holds_note_crash(); /* the unlogged rows are those of a dump */
+    }
 }

@@ -9,6 +9,8 @@
 #include "sim/cluster/database/database.h"
 #include "sim/cluster/oracle/oracle.h"
 
+enum { VALUE_SIZE_MAX = 1024 * 1024 };
+
 static struct {
     uint64_t owner;
     uint64_t term;
@@ -28,14 +30,33 @@ static bool has_passed_over_rows(const struct node *leader)
                 leader->machine.backups.since);
 }
 
-static void note_absence(size_t id)
+/* A successor would adopt the row. */
+static void require_no_row(uint64_t key, size_t id)
 {
+    struct buf value;
+
+    buf_init(&value, VALUE_SIZE_MAX);
+    if (database_read(key, id_name(id), &value).birth != 0 && value.size > 0) {
+        world_fail("deleted state returns",
+                   "a takeover would bring back the removed '%s'", id_name(id));
+    }
+    buf_close(&value);
+}
+
+static void note_absence(uint64_t key, size_t id)
+{
+    bool is_new = false;
+
     for (struct access *each = history_latest(id);
          each != NULL && each->gone_epoch == 0; each = each->earlier) {
         if (each->kind == ACCESS_WRITE && each->outcome == ACCESS_DONE) {
             each->gone_epoch = oracle_applied_epoch();
             each->gone = history_moment();
+            is_new = true;
         }
+    }
+    if (is_new) {
+        require_no_row(key, id);
     }
 }
 
@@ -52,7 +73,7 @@ void removals_watch(const struct node *leader)
             registry_presence(&leader->machine.registry,
                               bytes_of_string(id_name(id)),
                               0) == PRESENCE_ABSENT) {
-            note_absence(id);
+            note_absence(leader->machine.database.key, id);
         }
     }
 }
