@@ -87,7 +87,10 @@ void stranger_start(const struct stranger *setup)
     if (setup->takes_over) {
         (void)snprintf(text, sizeof(text), "%u", world.shape.adopt_after_ms);
         set("adopt_after_ms", text);
-        set("postgres_failover", world_has_failover() ? "true" : "false");
+    }
+    if (setup->takes_over && world_has_failover()) {
+        set("postgres_failover", "true");
+        set("voters", "3");
     }
     open_member();
 }
