@@ -13,11 +13,13 @@
 
 enum { BACKENDS_MAX = 48, SQL_SIZE = 1024, BINARY = 1 };
 
-struct simulated_server server = {.timeline = 1};
+struct simulated_server server = {.system = 4711, .timeline = 1};
 
 static struct backend control; /* outside the run's database */
 static struct backend backends[BACKENDS_MAX];
 static char database[NAME_SIZE];
+static char clone_name[NAME_SIZE];
+static bool has_clone;
 
 /* --- Backends ------------------------------------------------------------- */
 
@@ -50,17 +52,19 @@ static bool run(PGconn *conn, const char *sql)
     return is_true;
 }
 
-static struct backend *find_free(void)
+static struct backend *find_free(bool is_of_clone)
 {
     struct backend *backend = backends;
     char sql[SQL_SIZE];
 
-    while (backend->is_taken) {
+    while (backend->is_taken ||
+           (backend->conn != NULL && backend->is_of_clone != is_of_clone)) {
         backend++;
         ensure(backend < backends + BACKENDS_MAX);
     }
     if (backend->conn == NULL) {
-        backend->conn = connect_to(database);
+        backend->conn = connect_to(is_of_clone ? clone_name : database);
+        backend->is_of_clone = is_of_clone;
         (void)snprintf(sql, sizeof(sql),
                        "SET client_min_messages = warning; SET jit = off;"
                        "SET plan_cache_mode = force_generic_plan;"
@@ -81,16 +85,34 @@ bool backend_run(const struct backend *backend, const char *format, ...)
     va_start(args, format);
     ensure(vsnprintf(sql, sizeof(sql), format, args) < SQL_SIZE);
     va_end(args);
-    return run((backend != NULL ? backend : find_free())->conn, sql);
+    return run((backend != NULL ? backend : find_free(false))->conn, sql);
 }
 
-struct backend *backend_take(void)
+PGresult *backend_query(const char *format, ...)
 {
-    struct backend *backend = find_free();
+    char sql[SQL_SIZE];
+    PGresult *result;
+    va_list args;
 
-    if (backend->told_timeline != server.timeline) {
+    va_start(args, format);
+    ensure(vsnprintf(sql, sizeof(sql), format, args) < SQL_SIZE);
+    va_end(args);
+    result = PQexecParams(find_free(false)->conn, sql, 0, NULL, NULL, NULL,
+                          NULL, BINARY);
+    ensure(PQresultStatus(result) == PGRES_TUPLES_OK);
+    return result;
+}
+
+struct backend *backend_take(const struct host *host)
+{
+    struct backend *backend = find_free(has_clone && host_is_stranger(host));
+
+    if (backend->told_system != server.system ||
+        backend->told_timeline != server.timeline) {
+        backend->told_system = server.system;
         backend->told_timeline = server.timeline;
-        (void)backend_run(backend, "SET sim.wal = '%08X'", server.timeline);
+        (void)backend_run(backend, "SET sim.system = %u; SET sim.wal = '%08X'",
+                          server.system, server.timeline);
     }
     backend->is_taken = true;
     return backend;
@@ -211,6 +233,7 @@ void database_begin(void)
         number++;
     }
     (void)snprintf(database, sizeof(database), "sim%u", number);
+    (void)snprintf(clone_name, sizeof(clone_name), "clone%u", number);
     (void)backend_run(&control, "SET client_min_messages = warning");
     (void)backend_run(&control, "DROP DATABASE IF EXISTS %s WITH (FORCE)",
                       database);
@@ -219,7 +242,43 @@ void database_begin(void)
     (void)backend_run(NULL, "CREATE FUNCTION public.sim_now()"
                             " RETURNS timestamptz STABLE RETURN to_timestamp("
                             "current_setting('sim.now')::bigint / 1000.0)");
-    ensure(sys_create_file("url", bytes_of_string("postgres://q@db/q\n")) == 0);
+    ensure(sys_create_file("url", bytes_of_string(DATABASE_URL "\n")) == 0);
+}
+
+static void close_backends(bool only_of_clone)
+{
+    for (struct backend *each = backends; each < backends + BACKENDS_MAX;
+         each++) {
+        if (each->is_of_clone || !only_of_clone) {
+            ensure(!each->is_taken);
+            PQfinish(each->conn);
+            for (size_t i = 0; i < PREPARED_MAX; i++) {
+                free(each->prepared[i]);
+            }
+            *each = (struct backend){.conn = NULL};
+        }
+    }
+}
+
+/* A template must have no sessions. */
+void server_clone_database(void)
+{
+    close_backends(false);
+    (void)backend_run(&control, "DROP DATABASE IF EXISTS %s WITH (FORCE)",
+                      clone_name);
+    (void)backend_run(&control,
+                      "CREATE DATABASE %s TEMPLATE %s STRATEGY file_copy",
+                      clone_name, database);
+    has_clone = true;
+}
+
+/* Nothing of the stranger may still be on its way, or it would reach the
+ * original. */
+void server_drop_clone(void)
+{
+    statements_forget_of(&world.hosts[STRANGER]);
+    close_backends(true);
+    has_clone = false;
 }
 
 void database_step(void)
@@ -227,6 +286,7 @@ void database_step(void)
     if (world.shape.postgres != 0) {
         standby_step();
         statements_step();
+        stranger_step();
     }
 }
 
@@ -237,30 +297,6 @@ void database_end(void)
     }
     sql_require_all_rewrites();
     statements_end_all();
-    for (size_t i = 0; i < BACKENDS_MAX; i++) {
-        PQfinish(backends[i].conn);
-    }
+    close_backends(false);
     PQfinish(control.conn);
-}
-
-void database_read(uint64_t key, const char *id, struct buf *value)
-{
-    char sql[SQL_SIZE];
-    PGresult *result;
-
-    (void)snprintf(
-        sql, sizeof(sql),
-        "SELECT value || coalesce((SELECT string_agg(patch, ''::bytea"
-        " ORDER BY number) FROM quorate.patches p WHERE p.key = s.key"
-        " AND p.id = s.id), '') FROM quorate.states s"
-        " WHERE key = (%" PRId64 ") AND id = '%s' AND birth <> 0",
-        (int64_t)key, id);
-    result =
-        PQexecParams(find_free()->conn, sql, 0, NULL, NULL, NULL, NULL, BINARY);
-    ensure(PQresultStatus(result) == PGRES_TUPLES_OK);
-    if (PQntuples(result) > 0) {
-        buf_put(value, PQgetvalue(result, 0, 0),
-                (size_t)PQgetlength(result, 0, 0));
-    }
-    PQclear(result);
 }

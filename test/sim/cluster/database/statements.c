@@ -15,6 +15,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+enum { LATE_PERCENT = 30 };
+
 struct statement {
     struct list link;
     struct host *host;
@@ -23,6 +25,7 @@ struct statement {
     uint64_t due_ms;    /* the end of that stage */
     uint32_t open_ms;   /* 0: it commits at once */
     bool awaits_client; /* while it is open, so that unblock() ends it */
+    bool is_late;       /* it is sent, and its connection has ended */
     uint64_t queued_at; /* by `release_count` */
     struct backend *backend;
     PGresult *result;
@@ -114,7 +117,7 @@ static void wait_for_lock(struct statement *statement)
 
 static void begin(struct statement *statement)
 {
-    struct backend *backend = backend_take();
+    struct backend *backend = backend_take(statement->host);
     PGresult *error;
 
     PQclear(statement->result);
@@ -174,6 +177,9 @@ static void arrive(struct statement *statement)
     tally(TALLY_OF_STATEMENTS);
     if (sql_is_unblock(statement->sql)) {
         unblock();
+    } else if (world.now_ms < server.lingers_until_ms &&
+               sql_deletes_row(statement->sql, &statement->parameters)) {
+        statement->open_ms = LINGER_MS + server_draw(LINGER_MS);
     } else if (world.now_ms < server.slow_until_ms &&
                sql_writes(statement->sql) &&
                server_draw(100) < server.slow_percent) {
@@ -213,6 +219,17 @@ static void step(struct statement *statement)
 
 /* --- At the member -------------------------------------------------------- */
 
+static bool is_late(const struct statement *statement)
+{
+    if (world.now_ms >= server.late_until_ms || !sql_writes(statement->sql) ||
+        host_is_stranger(statement->host)) {
+        return false;
+    }
+    return server.are_items_late ? sql_writes_items(statement->sql) &&
+                                       server_draw(100) < 2 * LATE_PERCENT
+                                 : server_draw(100) < LATE_PERCENT;
+}
+
 void statement_send(struct connection *connection, const char *sql, int count,
                     const char *const *values, const int *sizes)
 {
@@ -234,6 +251,14 @@ void statement_send(struct connection *connection, const char *sql, int count,
     }
     connection->statement = statement;
     list_append(&statements, &statement->link);
+    if (is_late(statement)) {
+        trace("database: %s of %s is late", sql_name(sql),
+              statement->host->name);
+        tally(TALLY_OF_LATE_STATEMENTS);
+        statement->is_late = true;
+        statement->due_ms += server_draw(LATE_MAX_MS);
+        connection_break(connection, after_latency());
+    }
 }
 
 void statement_abandon(struct statement *statement)
@@ -293,6 +318,37 @@ void statements_step(void)
             free_statement(statement);
         } else if (statement_is_answered(statement)) {
             connection_wake(statement->connection);
+        }
+    }
+}
+
+bool statements_hold_locks(void)
+{
+    return open_count > 0;
+}
+
+void statements_forget_of(const struct host *host)
+{
+    struct list *link = statements.next;
+
+    while (link != &statements) {
+        struct statement *statement = statement_of(link);
+
+        link = link->next;
+        if (statement->host == host) {
+            ensure(statement->backend == NULL);
+            free_statement(statement);
+        }
+    }
+}
+
+void statements_deliver_late(void)
+{
+    LIST_FOREACH (link, &statements) {
+        struct statement *each = statement_of(link);
+
+        if (each->is_late && each->stage == SENT) {
+            each->due_ms = world.now_ms;
         }
     }
 }
