@@ -154,6 +154,11 @@ uint64_t membership_leaving(const struct node *node);
 /* Counts the states that would have too few replicas without a member. */
 uint64_t replicas_count_needing(const struct node *node, uint64_t id);
 
+/* Returns whether one of these replicas is being removed, or has no vote any
+ * more. Only the leader knows of a removal. */
+bool replicas_have_leaver(const struct node *node, const uint64_t *replicas,
+                          uint32_t count);
+
 /* membership_count_outdated() counts the outdated members of the cluster;
  * membership_is_outdated() tells whether this one is. */
 uint64_t membership_count_outdated(const struct node *node);

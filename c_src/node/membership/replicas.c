@@ -136,20 +136,13 @@ uint64_t replicas_count_blocking(const struct node *node)
            count_inherited(node, id) + count_without_entry(node, id);
 }
 
-/* Only the leader knows of a removal, but a follower chooses the replicas when
- * it claims a provisional sandbox. The first MARK makes all voters holders. */
-bool replicas_are_misplaced(const struct node *node,
-                            const struct command *command)
+bool replicas_have_leaver(const struct node *node, const uint64_t *replicas,
+                          uint32_t count)
 {
     const struct membership *now = consensus_membership(node);
 
-    if (command->type != COMMAND_CLAIM &&
-        (command->type != COMMAND_MARK ||
-         evicted_holders_group(&node->machine.registry).count > 0)) {
-        return false;
-    }
-    for (uint32_t i = 0; i < command->replica_count; i++) {
-        const uint64_t id = command->replicas[i];
+    for (uint32_t i = 0; i < count; i++) {
+        const uint64_t id = replicas[i];
 
         if (id != DATABASE_REPLICA &&
             (id == membership_leaving(node) ||
@@ -158,6 +151,20 @@ bool replicas_are_misplaced(const struct node *node,
         }
     }
     return false;
+}
+
+/* Only the leader knows of a removal, but a follower chooses the replicas when
+ * it claims a provisional sandbox. The first MARK makes all voters holders. */
+bool replicas_are_misplaced(const struct node *node,
+                            const struct command *command)
+{
+    if (command->type != COMMAND_CLAIM &&
+        (command->type != COMMAND_MARK ||
+         evicted_holders_group(&node->machine.registry).count > 0)) {
+        return false;
+    }
+    return replicas_have_leaver(node, command->replicas,
+                                command->replica_count);
 }
 
 bool replicas_may_leave(struct node *node, uint64_t count)

@@ -8,6 +8,7 @@
 #include "etf/build.h"
 #include "node/membership/membership.h"
 #include "node/merging/internal.h"
+#include "node/states/states.h"
 #include "registry/conflict_copies.h"
 
 enum {
@@ -194,6 +195,37 @@ static void admitted(struct node *node, struct request *request,
                                                              : ERR_CLOSED);
 }
 
+static bool is_displaced(const struct node *node,
+                         const struct merge_source *source)
+{
+    LIST_FOREACH (link, &source->sandboxes) {
+        const struct copy *copy =
+            &LIST_ENTRY(link, struct merge_sandbox, link)->copy;
+
+        if (replicas_have_leaver(node, copy->replicas, copy->replica_count) ||
+            !replica_sets_keep_majority(node, copy->replicas,
+                                        copy->replica_count)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* No member counts or hands over the states of a source before ADMIT. So if one
+ * of their replicas has lost its vote, or most are stopping or down, the log
+ * refuses this attempt, unless it has answered already. */
+static int dismiss_if_displaced(struct node *node,
+                                const struct request *request)
+{
+    const struct command command = command_of(request, COMMAND_DISMISS);
+    const struct merge_source *source =
+        merge_sources_find(&node->machine.sources, command.merge.cluster);
+
+    return source != NULL && is_displaced(node, source)
+               ? consensus_propose(node, &command, NULL, NULL)
+               : 0;
+}
+
 static void admit(struct node *node, struct request *request)
 {
     struct command command = command_of(request, COMMAND_ADMIT);
@@ -201,6 +233,10 @@ static void admit(struct node *node, struct request *request)
 
     if (!is_asked(node, request)) {
         request_read(node, request);
+        return;
+    }
+    if (dismiss_if_displaced(node, request) != 0) {
+        request_fail(node, request, ERR_BUSY);
         return;
     }
     buf_init(&merged, MERGE_ENTRIES_SIZE_MAX);
