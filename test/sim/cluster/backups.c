@@ -66,7 +66,10 @@ static bool may_pass(const struct caller *caller)
 static struct bytes finish_call(const char *function)
 {
     struct caller *caller = operator_caller();
-    size_t attempts = backup.is_final ? FINAL_ATTEMPTS : ORDINARY_ATTEMPTS;
+    /* A final one waits for the leases, which a new leader counts anew. */
+    size_t attempts = backup.is_final
+                          ? FINAL_ATTEMPTS + 2 * world.shape.ttl_owner_ms / 50
+                          : ORDINARY_ATTEMPTS;
     bool is_removed;
 
     etf_put_nil(&arguments);
