@@ -6,6 +6,7 @@
 -export([set_up/1, run/1]).
 
 -define(MINUTE, 60000).
+-define(RELAY_RETRY_MS, 600).
 
 %% Cron timers need a clock that begins with a minute.
 -spec set_up(sim_program:program()) -> ok.
@@ -32,6 +33,7 @@ run(#{options := Options, pages := Pages, clients := Clients}) ->
     ok = sim_operator:drain(Names),
     Last = maps:from_list([{Name, sim_operator:peek(Name)} || Name <- Names]),
     ok = quorate_explore:await_tasks(),
+    ok = await_pages(Last),
     ok = sim_ledger:note({logs, Last}),
     Notes = sim_ledger:notes(),
     Faults = length([Kind || {fault, Kind, _} <- Notes]),
@@ -44,6 +46,16 @@ run(#{options := Options, pages := Pages, clients := Clients}) ->
     end.
 
 %% Internals
+
+%% A relay repeats a refresh that has failed, but by a real timer. Its routine refresh comes much
+%% later, so a notice that is missing without such a failure still fails the seed.
+await_pages(Last) ->
+    Views = maps:from_list([{{Page, Name}, View}
+                            || {saw, {page, _} = Page, Name, View} <- sim_ledger:notes()]),
+    case [Page || {{Page, Name}, View} <- maps:to_list(Views), View =/= map_get(Name, Last)] of
+        [] -> ok;
+        _ -> timer:sleep(?RELAY_RETRY_MS), quorate_explore:await_tasks()
+    end.
 
 perform({call, Tag, Name, cast, Then}) ->
     _ = quorate_server:cast(sim_app:server(Name), {Tag, cast, Then});

@@ -6,8 +6,9 @@
 -export([main/1, filter_log/2]).
 
 %% These have found faults, and run before each range that begins with 0: a clock that went back,
-%% two servers that slept with a queued job, and a late write that a subscriber saw.
--define(PAST, [2303, 40013, 50022, 50105]).
+%% two servers that slept with a queued job, a late write that a subscriber saw, and one that it
+%% sees only after a pause.
+-define(PAST, [2303, 40013, 50022, 50105, 5001993]).
 %% One seed in so many runs twice, and both runs must be the same.
 -define(REPEAT_EVERY, 10).
 %% Later points have no fault, so that the work ends.
