@@ -39,10 +39,12 @@ static bool has_all_nodes(uint64_t cluster)
     return true;
 }
 
+/* A cluster that waits for `cluster_size` has a row, but creates nothing. */
 static bool serves(const struct node *node)
 {
     return postgres_is_available(node) && node->machine.database.beat > 0 &&
-           !mode_is_merging(&node->machine);
+           !mode_is_merging(&node->machine) &&
+           !mode_awaits_members(&node->machine);
 }
 
 /* A takeover, or an adoption, raises the epochs above all earlier ones. */
