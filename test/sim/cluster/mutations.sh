@@ -258,6 +258,23 @@ try merge_frees_a_held_lock "$overlap" command/command_lock_restores.c \
     'is_held = bytes_equal(option.holder, lock_stand_in(true));' 'is_held = false;'
 try source_wins_a_merge 'lost write' command/command_lock_restores.c COPY_RESOLVE COPY_TAKE
 
+# The seeds of these vary a stored plan.
+aimed='--plan test/sim/cluster/plans'
+pins="$aimed/target_admits_lost_states.plan"
+try target_admits_lost_states 'incomplete replicas' node/merging/target.c \
+    'source != NULL && is_displaced(node, source)' false
+pins="$aimed/late_join_puts_files_aside.plan"
+try late_join_puts_files_aside 'incomplete replicas' node/merging/source.c \
+    'rv == 0 && has_joined(node, &of)' false
+pins="$aimed/export_seals_the_holders_epoch.plan"
+try export_seals_the_holders_epoch 'lost write' node/merging/export.c 'sandbox->epoch + 1' 0
+
+# --- A quiet log ---
+
+pins="$aimed/early_seal_outlasts_its_term.plan"
+try early_seal_outlasts_its_term 'start is late' node/workers/early_seals.c \
+    ' seal->term == consensus_term(node) &&' ''
+
 # --- Takeovers through PostgreSQL ---
 
 pins='postgres=2 members=3 db_standby=2 duration_ms=10000'

@@ -179,6 +179,8 @@ struct erlang_node {
     struct process merge_process;
     struct neighbours neighbours;
     struct merge merge;
+    struct look joined; /* of its last target, in this run */
+    struct caller late_caller;
     uint64_t line_ms; /* when the member is told of its worker again */
     bool has_told_stop;
     bool is_disk_unused;

@@ -32,6 +32,9 @@ void nodes_retire(struct host *member);
 bool nodes_may_start(const struct host *host);
 /* Follows the start of a member. */
 void nodes_supervise(struct host *member);
+/* Its node repeats the call that has joined the member to its cluster, as if it
+ * had been held up since it chose that cluster. */
+void nodes_join_late(struct host *member);
 /* The current member asks the worker of its node to attach. */
 void nodes_hear_serves(void);
 
@@ -48,6 +51,7 @@ static inline struct host *nodes_member_of(const struct host *worker)
 /* --- tasks.c -------------------------------------------------------------- */
 
 void nodes_agree_to_merge(void);
+void nodes_absorb(void);
 void nodes_outgrow(const struct fault *task);
 
 #define DECLARE(name, weight) \

@@ -109,6 +109,7 @@ void nodes_begin(void)
         node->worker = nodes_worker_of(node->member);
         process_init(&node->neighbours_process, node);
         process_init(&node->merge_process, node);
+        caller_init(&node->late_caller, node->worker);
         next_name += node->member->is_in_service;
     }
 }
@@ -127,6 +128,7 @@ static void step(struct erlang_node *node)
     world.current = node->worker;
     if (node->run != worker_run(node->worker)) {
         node->run = worker_run(node->worker);
+        node->joined.cluster = 0;
         kill_processes(node);
         if (node->run != 0) {
             neighbours_start(node);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * erl/cluster/quorate_merge_steps.erl, which explains the steps. No simulated
  * cluster revokes certificates. */
+#include "etf/build.h"
 #include "io/sys.h"
 #include "sim/cluster/nodes/internal.h"
 
@@ -115,6 +116,7 @@ static enum merge_result join(const struct merge *merge)
         !look_at(merge->target, &look)) {
         return MERGE_WAITS;
     }
+    merge->node->joined = look;
     neighbours_tell_merged(merge->node, merge->mine.cluster, merge->target);
     return call_once(merge->own, "cluster_merger:join",
                      LIST(look_get(&look, "identity")), CALL_MS, NULL)
@@ -339,4 +341,25 @@ void steps_resume(struct host *own, const struct look *look)
 {
     (void)call_once(own, "cluster_merger:stay", LIST(current_attempt(look)),
                     LOOK_MS, NULL);
+}
+
+void nodes_join_late(struct host *member)
+{
+    struct erlang_node *node = platform_node(host_index(member));
+    struct buf arguments;
+
+    if (node->joined.cluster == 0 ||
+        node->joined.cluster != member_cluster(member) ||
+        node->run != worker_run(node->worker)) {
+        return;
+    }
+    world.current = node->worker;
+    buf_init(&arguments, LOOK_SIZE_MAX);
+    etf_put_raw(term_cons(&arguments), look_get(&node->joined, "identity"));
+    etf_put_nil(&arguments);
+    node->late_caller.member = member;
+    node->late_caller.is_direct = true;
+    caller_send(&node->late_caller, CALL_MS, "cluster_merger:join",
+                buf_bytes(&arguments));
+    buf_close(&arguments);
 }

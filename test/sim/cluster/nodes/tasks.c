@@ -5,6 +5,7 @@
 #include "sim/cluster/nodes/internal.h"
 
 #include <inttypes.h>
+#include <string.h>
 
 enum { NEWCOMERS = 3, APART_MS = 6000, PROBE_MS = 20000, ADOPTION_MS = 4000 };
 
@@ -82,6 +83,75 @@ void nodes_outgrow(const struct fault *task)
         }
     }
     twins_end();
+}
+
+static bool has_lease(const struct erlang_node *node)
+{
+    return worker_run(node->worker) != 0 &&
+           agent_has_lease(agent_of(node->worker));
+}
+
+static bool is_merging(const struct erlang_node *node)
+{
+    return node->merge_process.run != NULL;
+}
+
+static bool is_suspending(const struct erlang_node *node)
+{
+    const struct caller *caller = &node->merge_process.caller;
+
+    return caller->is_waiting &&
+           strcmp(caller->function, "cluster_merger:suspend") == 0;
+}
+
+static bool comes_true(bool (*holds)(const struct erlang_node *node),
+                       const struct erlang_node *node)
+{
+    const uint64_t until_ms = world.now_ms + APART_MS;
+
+    while (!holds(node) && world.now_ms < until_ms) {
+        world_tick();
+    }
+    return holds(node);
+}
+
+/* The node has just given its lease back, as after an abandoned attempt, so the
+ * entry that suspends its cluster may be the last. An acquisition can get into
+ * that entry while the call waits for the audit log. */
+static void acquire_at_suspension(const struct erlang_node *node)
+{
+    if (!comes_true(is_merging, node)) {
+        return;
+    }
+    agent_hand_back(agent_of(node->worker));
+    if (comes_true(is_suspending, node)) {
+        world_pass(
+            rng_below(&world.hosts[OPERATOR].rng, 2 * world.shape.disk_ms + 1));
+        twins_write_until_refused(node->member);
+    }
+}
+
+/* A new node gets a lock in a cluster of its own before it finds the others. */
+void nodes_absorb(void)
+{
+    struct host *member = has_room_for_newcomers() ? nodes_add(1, 0) : NULL;
+    const struct erlang_node *node;
+    bool has_lock;
+
+    if (member == NULL) {
+        return;
+    }
+    node = platform_node(host_index(member));
+    has_lock = comes_true(has_lease, node) && twins_begin_alone(member);
+    nodes_connect_all();
+    if (!has_lock) {
+        return;
+    }
+    acquire_at_suspension(node);
+    while (member->node == NULL || !reign_includes(member->node)) {
+        operator_pause("a merge");
+    }
+    twins_end_alone();
 }
 
 /* --- A platform, whose nodes have no volumes ------------------------------ */

@@ -3,6 +3,7 @@
  * its lease, and starts the sandboxes that the log has placed on it. The checks
  * after the faults would miss both: a worker that hears nothing attaches again,
  * and a late start is a start. But its lease can expire, and its callers wait.
+ * Nor may the source of a merge stay suspended.
  */
 #include "base/numbers.h"
 #include "command/modes.h"
@@ -16,7 +17,13 @@
  * repeated within 2 s. */
 enum { START_MS = 8000 };
 
-static uint64_t disturbed_until_ms;
+/* Of a source, until it departs: its workers hand over, and a call or two may
+ * time out. The lease of a worker that has crashed comes on top. */
+enum { STOP_MS = 15000 };
+
+static uint64_t faulty_until_ms;
+static uint64_t disturbed_until_ms; /* also by elections, and the like */
+static uint64_t stopping_ms;        /* since when, without an excuse */
 static uint64_t term;
 static uint64_t applied_index;
 static uint64_t applied_ms;
@@ -46,7 +53,8 @@ static uint64_t standstill_ms(void)
 
 void delays_excuse(uint64_t ms)
 {
-    disturbed_until_ms = u64_max(disturbed_until_ms, world.now_ms + ms);
+    faulty_until_ms = u64_max(faulty_until_ms, world.now_ms + ms);
+    disturbed_until_ms = u64_max(disturbed_until_ms, faulty_until_ms);
 }
 
 static bool is_calm_for(uint64_t ms)
@@ -131,6 +139,35 @@ static void check_starts(const struct host *worker)
     }
 }
 
+static bool are_all_up(void)
+{
+    FOREACH_MEMBER_HOST (host) {
+        if (host->is_in_service &&
+            (host->node == NULL || !consensus_has_quorum(host->node))) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* A source that is stuck gives up in the end, but has run nothing meanwhile. */
+static void check_merge(const struct host *leader)
+{
+    static uint64_t attempt;
+    const struct node *node = leader != NULL ? leader->node : NULL;
+
+    if (node == NULL || node->machine.outgoing.phase != MERGE_STOPPING ||
+        node->machine.outgoing.attempt != attempt || !are_all_up() ||
+        (world.shape.postgres != 0 && !postgres_is_available(node))) {
+        attempt = node != NULL ? node->machine.outgoing.attempt : 0;
+        stopping_ms = world.now_ms;
+    } else if (world.now_ms >= u64_max(stopping_ms, faulty_until_ms) + STOP_MS +
+                                   2 * (uint64_t)world_ttl_owner_ms()) {
+        world_fail("merge stands still", "%s is suspended, and doesn't depart",
+                   leader->name);
+    }
+}
+
 void delays_check(void)
 {
     const struct host *leader = members_leader();
@@ -143,8 +180,9 @@ void delays_check(void)
         world.now_ms >= applied_ms + standstill_ms() || world.is_private ||
         consensus_term(leader->node) != term) {
         term = leader != NULL ? consensus_term(leader->node) : 0;
-        delays_excuse(0);
+        disturbed_until_ms = u64_max(disturbed_until_ms, world.now_ms);
     }
+    check_merge(leader);
     FOREACH_MEMBER_HOST (member) {
         if (!serves(member)) {
             failed_ms[host_index(member)] = world.now_ms;

@@ -1,9 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The history has only the ids of the reigning cluster. So one further lock is
  * held and written in two clusters before they merge, and judged by
- * docs/operations/merging.md: "What a merge does". The operator makes the
- * calls.
- */
+ * docs/operations/merging.md: "What a merge does". Or only a new node has it,
+ * and writes it during its merge. The operator makes the calls. */
 #include "etf/term.h"
 #include "sim/cluster/oracle/oracle.h"
 
@@ -20,6 +19,7 @@ static struct twin {
     bool is_written;
 } twins[2];
 static bool is_used;
+static uint64_t acknowledged; /* the last write of a source that is alone */
 
 static const struct caller *ask(struct host *member, const char *function,
                                 const char *format, ...) PRINTF_LIKE(3, 4);
@@ -139,4 +139,69 @@ void twins_end(void)
         tally(TALLY_OF_TWINS);
     }
     is_used = false;
+}
+
+/* --- Only in the source --------------------------------------------------- */
+
+/* Returns its epoch, or 0. */
+static uint64_t acquire_briefly(struct host *member)
+{
+    const struct caller *caller =
+        ask(member, "quorum_manager:acquire_lock", ", #{ttl => 1000}");
+
+    return caller_got(caller, "{ok,") ? caller_number(caller, "epoch=>") : 0;
+}
+
+/* The first write without a clear answer is the last, so the numbers grow. */
+static bool write_next(struct host *member, uint64_t epoch)
+{
+    const uint64_t number = acknowledged + 1;
+
+    if (epoch != 0 &&
+        caller_got(ask(member, "state_replicator:replicate_state",
+                       ", %" PRIu64 ", %" PRIu64 ", #{seq => %" PRIu64 "}",
+                       epoch, number, number),
+                   "{ok,")) {
+        acknowledged = number;
+    }
+    return acknowledged == number;
+}
+
+bool twins_begin_alone(struct host *source)
+{
+    uint64_t epoch;
+
+    if (twins[0].cluster != 0 || member_cluster(source) == 0) {
+        return false;
+    }
+    twins[0].cluster = member_cluster(source);
+    epoch = acquire_briefly(source);
+    if (!write_next(source, epoch)) {
+        return false;
+    }
+    (void)ask(source, "quorum_manager:release_lock", ", %" PRIu64, epoch);
+    return true;
+}
+
+void twins_write_until_refused(struct host *source)
+{
+    const uint64_t epoch = acquire_briefly(source);
+    const uint64_t until_ms = world.now_ms + TTL_MS;
+
+    while (write_next(source, epoch) && world.now_ms < until_ms) {
+        continue;
+    }
+}
+
+void twins_end_alone(void)
+{
+    const uint64_t found = term_u64(term_get(
+        term_at(insist("quorum_manager:acquire_lock", ", #{ttl => 1000}"), 1),
+        "state"));
+
+    if (found < acknowledged) {
+        world_fail("lost write",
+                   "a merge brings write %" PRIu64 " in place of %" PRIu64,
+                   found, acknowledged);
+    }
 }
