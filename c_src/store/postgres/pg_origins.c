@@ -72,5 +72,7 @@ const char *const pg_step_origins[] = {
     "   in_release = t[4] > 0, stopped = t[5] > 0, seen = now();"
     "END $f$;",
 
+    "IF to_regclass('quorate.terms') IS NOT NULL THEN " IS_RIVAL "END IF;",
+
     NULL,
 };

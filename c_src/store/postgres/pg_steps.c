@@ -339,16 +339,7 @@ const char *const pg_step_terms[] = {
     " restored_ms bigint NOT NULL, was_released boolean NOT NULL DEFAULT false)"
     " WITH (" VACUUM ");",
 
-    /* Whether a cluster holds a new one of this name even without states, since
-     * it may have names. Its count of states may be older than its rows. */
-    "CREATE FUNCTION quorate.is_rival(c quorate.clusters, n bytea)"
-    " RETURNS boolean" FUNCTION "BEGIN"
-    " RETURN EXISTS (SELECT FROM quorate.names"
-    "  JOIN quorate.terms USING (key, owner)"
-    "  WHERE key = c.key AND owner = c.owner AND generation = c.generation"
-    "  AND name = n AND obstacle = 1) AND NOT EXISTS"
-    "  (SELECT FROM quorate.states WHERE key = c.key AND birth > 1);"
-    "END $f$;"
+    IS_RIVAL
 
     /* The lock lasts until the statement has stored the name and the terms. */
     "CREATE FUNCTION quorate.claim_first(b bigint[], own bigint, former bigint,"

@@ -20,6 +20,20 @@
     "substr(contents, starts[" #i "]::int + 1," \
     " (starts[" #i " + 1] - starts[" #i "])::int)"
 
+/* Whether a cluster holds a new one of this name even without states, since it
+ * may have names, or a member has seen that the database has lost its states.
+ * Its count of states may be older than its rows. The step of the origins
+ * replaces the function of 0.13, which ignored such a loss. */
+#define IS_RIVAL                                                               \
+    "CREATE OR REPLACE FUNCTION quorate.is_rival(c quorate.clusters, n bytea)" \
+    " RETURNS boolean" FUNCTION "BEGIN"                                        \
+    " RETURN EXISTS (SELECT FROM quorate.names"                                \
+    "  JOIN quorate.terms USING (key, owner)"                                  \
+    "  WHERE key = c.key AND owner = c.owner AND generation = c.generation"    \
+    "  AND name = n AND obstacle IN (1, 5)) AND NOT EXISTS"                    \
+    "  (SELECT FROM quorate.states WHERE key = c.key AND birth > 1);"          \
+    "END $f$;"
+
 /* Parts of SQL, up to a NULL. */
 extern const char *const pg_step_eviction[];
 extern const char *const pg_step_progress[];

@@ -335,10 +335,10 @@ try lost_bucket_keeps_a_removed_row 'deleted state returns' node/postgres/row_en
 
 pins="$from/copy_is_taken_over.plan"
 try copy_is_taken_over 'foreign takeover' takeover/origin.c \
-    'row->origin.address != me->address' false
+    'origin->address != me->address' false
 pins="$from/laptop_takes_over.plan"
 try laptop_takes_over 'foreign takeover' takeover/origin.c \
-    'row->origin.in_release && !me->in_release' false
+    'origin->in_release && !me->in_release' false
 pins="$from/restored_work_is_not_held.plan"
 try restored_work_is_not_held 'work repeats' node/postgres/work_hold.c \
     'origin_needs_marker(&probe->subject, &me)' false
