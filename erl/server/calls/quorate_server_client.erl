@@ -263,13 +263,15 @@ send_here(Pid, Id, Request, Ms) ->
 timeout_for(Node, _) when Node =:= node() -> infinity;
 timeout_for(_, Ms) -> Ms.
 
-%% The server looks the request id up before it runs the callback, so exceptions, `not_saved',
-%% `expired' and `reply_lost' apply to earlier attempts, too.
-%% Other errors are final only if no earlier attempt may have run.
+%% The server looks the request id up before it runs the callback, so exceptions, `expired' and
+%% `reply_lost' apply to earlier attempts, too. Other errors are final only if no earlier attempt
+%% may have run. That includes `not_saved': a restarted server sends it without the write that would
+%% supersede the last write of its predecessor.
 refused({not_saved, _} = Reason, #call{meta = Meta} = Call) when not is_map_key(id, Meta) ->
     give_up(Reason, Call);
 refused({exception, _, _, _} = Reason, _) -> {error, Reason};
-refused({not_saved, _} = Reason, _) -> {error, Reason};
+refused({not_saved, _} = Reason, #call{unknown = none}) -> {error, Reason};
+refused({not_saved, _} = Reason, _) -> {error, {ended, Reason}};
 %% The id has grown old during an outage.
 refused(expired, #call{is_id_unused = true} = Call) ->
     again(expired, quorate_server_call_options:renew_id(Call));

@@ -111,6 +111,7 @@ handle_cast(Name, {Tag, cast, Then}, State) ->
     result(act(Name, {called, Tag}, Then, State)).
 
 handle_undelivered(Name, {To, _}, {message, _, Tag, _}, _, State) ->
+    ok = sim_ledger:note({came_back, Tag}),
     result(act(Name, {undelivered, To, Tag}, {0, []}, State)).
 
 handle_timer(Name, Timer, {Tag, Time, Then}, #state{log = Log} = State) ->

@@ -91,10 +91,11 @@ messages(Logs, Notes) ->
          require(Back -- Sent =:= [] andalso Got =:= Sent -- Back,
                  {messages_differ, From, To, #{sent => Sent, returned => Back, received => Got}})
      end || From <- Names, To <- Names],
-    %% The only trace of a job in `sim_expiring' is the message that its result has sent.
+    %% The only trace of a job in `sim_expiring' is the message that its result has sent, which
+    %% arrives or comes back.
     [require(length([Tag || {received, _, Tag} <- map_get(sim_archive, Logs), Tag =:= Message])
                  =:= 1, {result_was_deleted, Job})
-     || {expiring, Job, Message, {ok, _}} <- Notes].
+     || {expiring, Job, Message, {ok, _}} <- Notes, not lists:member({came_back, Message}, Notes)].
 
 %% Replies, peeks, subscribers and projections
 
