@@ -64,6 +64,7 @@ static int ask(struct moment *moment, struct bytes *ret_ids,
     struct member_session *session = moment->job->session;
     struct term_map *call = session_begin_backup(session, "changes", 1);
     struct session_answer answer;
+    bool has_tables = false;
     int rv;
 
     pair_u64(call, "run", moment->run);
@@ -74,12 +75,13 @@ static int ask(struct moment *moment, struct bytes *ret_ids,
     }
     moment->is_reached = term_is(answer.term, "moment");
     moment->obstacle = answer.error.size > 0 ? obstacle_of(answer.error) : NULL;
-    return moment->is_reached || moment->obstacle != NULL ||
-                   TERM_MATCH_TUPLE(answer.term, IS_ATOM("ok"),
-                                    AS_BINARY(ret_ids),
-                                    AS_BOOL(ret_has_tables)) == 0
-               ? 0
-               : session_unexpected(session, &answer);
+    if (!moment->is_reached && moment->obstacle == NULL &&
+        TERM_MATCH_TUPLE(answer.term, IS_ATOM("ok"), AS_BINARY(ret_ids),
+                         AS_BOOL(&has_tables)) != 0) {
+        return session_unexpected(session, &answer);
+    }
+    *ret_has_tables = has_tables;
+    return 0;
 }
 
 /* The first copy waits for no member, since it is useful without a watch. */

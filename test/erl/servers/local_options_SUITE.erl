@@ -7,7 +7,8 @@
 -compile([export_all, nowarn_export_all]).
 
 %% Local mode refuses these options, or their calls, whatever the value.
--define(NOT_LOCAL, [isolation, address, await_starts, how, unfinished_starts, timers_held]).
+-define(NOT_LOCAL, [isolation, address, await_starts, how, unfinished_starts, timers_held,
+                    run_work]).
 %% The library takes these out before either mode sees them.
 -define(OF_LIBRARY, [node, tree]).
 
