@@ -4,7 +4,8 @@
  *
  *   load ──> read the state, if it sleeps ──> WAKE, if it has work ──> CHANGE
  *
- * The server wakes to report its work, and to project its state again. The mark
+ * The server wakes to report its work, and to project its state again; or for a
+ * timer that has returned, and that the log's alarm doesn't know. The mark
  * comes last, so that the next scan repeats whatever gets lost. */
 #include "base/ensure.h"
 #include "base/mem.h"
@@ -68,7 +69,8 @@ static void examine(struct node *node, struct marking *one)
                                     .user = (uintptr_t)&one->task};
 
     if (sandbox == NULL || sandbox->status != SANDBOX_SLEEPING ||
-        postgres_missing_mark(node, sandbox).number == 0) {
+        (postgres_missing_mark(node, sandbox).number == 0 &&
+         !sandbox->has_timers)) {
         mark(node, id);
         forget(node, one);
         return;
