@@ -150,7 +150,7 @@ in_lanes(Count, Work) ->
     [receive {'DOWN', Ref, _, _, Why} -> {done, Result} = Why, Result end || {_, Ref} <- Lanes].
 
 %% Each write has a process of its own, so the rate doesn't depend on the answers.
-load({_, Owned} = Target, DueMs, Open, LongestMs) ->
+load({Member, Owned} = Target, DueMs, Open, LongestMs) ->
     receive
         {'DOWN', _, _, _, Why} ->
             {took, Ms} = Why,
@@ -160,10 +160,14 @@ load({_, Owned} = Target, DueMs, Open, LongestMs) ->
                     || _ <- lists:seq(1, Open)],
             From ! {longest, lists:max([LongestMs | Rest])}
     after max(0, DueMs - now_ms()) ->
-        Write = fun() ->
-            {Us, ok} = timer:tc(fun() -> write(Target, rand:uniform(tuple_size(Owned))) end),
-            exit({took, Us div 1000})
-        end,
-        _ = [spawn_monitor(Write) || _ <- lists:seq(1, ?WRITES_IN_10_MS)],
+        _ = [start_write({Member, {element(rand:uniform(tuple_size(Owned)), Owned)}})
+             || _ <- lists:seq(1, ?WRITES_IN_10_MS)],
         load(Target, DueMs + 10, Open + ?WRITES_IN_10_MS, LongestMs)
     end.
+
+%% With only its own key, since a process gets a copy of its function's terms.
+start_write(Target) ->
+    spawn_monitor(fun() ->
+        {Us, ok} = timer:tc(fun() -> write(Target, 1) end),
+        exit({took, Us div 1000})
+    end).

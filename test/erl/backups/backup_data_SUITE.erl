@@ -306,7 +306,8 @@ a_copy_without_timers(Production) ->
 a_copy_of_a_part(Production) ->
     Config = with_worker(cluster("partial", [], Production)),
     Now = os:system_time(millisecond),
-    _ = backup("restore", ["--copy", "--with-timers", "--sandbox", id(1), "--prefix", "pl"], Config),
+    _ = backup("restore", ["--copy", "--with-timers", "--sandbox", id(1), "--prefix", "pl"],
+               Config),
     on(?config(worker, Config), fun() ->
         ?assertEqual([id(1), <<"plain">>], ids()),
         check_timers(1, Now),

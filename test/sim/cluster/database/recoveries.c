@@ -223,7 +223,10 @@ void recoveries_accept(const struct fault *task, const struct database *before)
         led_ms = leader != NULL ? world.now_ms : led_ms;
         if (leader != NULL &&
             postgres_status(leader->node) == POSTGRES_SUSPECT) {
-            if (postgres_count(leader->node) > 0) {
+            /* The status outlasts an acceptance until the next probe. */
+            if (postgres_count(leader->node) > 0 &&
+                leader->node->machine.database.generation ==
+                    before->generation) {
                 holds_require(&leader->node->machine.database);
             }
             world_pass(task->ms);
