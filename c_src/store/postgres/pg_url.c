@@ -429,7 +429,6 @@ bool pg_url_has_one_host(const char *url)
     return has_one;
 }
 
-/* A service file may name roots, too. */
 static uint32_t hash_host(struct bytes host, struct bytes port)
 {
     uint32_t hash = crc32c(0, port.size > 0 ? port : bytes_of_string("5432"));
@@ -477,6 +476,7 @@ uint64_t pg_url_address(const char *url)
     return address;
 }
 
+/* A service file may name roots, too. */
 const char *pg_url_roots(const char *url)
 {
     struct libpq_option *options = libpq.parse_url(url, NULL);
